@@ -246,6 +246,7 @@ def set_password(
 ) -> None:
     """Set or change a user's password. This ends all of the user's sessions.
 
+    This ends the user's sessions and API tokens, and the reset codes and join links that the user issued.
     Without --reset, piped input needs two lines: the old password, which is empty if there is none, and the new one.
 
     Examples:
@@ -291,7 +292,9 @@ def issue_reset_code(username: Username, cluster: ClusterOption = None) -> None:
 
 @app.command("redeem")
 def redeem_reset_code(username: Username, cluster: ClusterOption = None) -> None:
-    """Set a new password with a code from `telegraft auth reset-code`. This ends all of the user's sessions.
+    """Set a new password with a code from `telegraft auth reset-code`.
+
+    This ends the user's sessions and API tokens, and the reset codes and join links that the user issued.
 
     Examples:
         telegraft auth redeem bob
@@ -311,6 +314,8 @@ def close_account(
     messages: Annotated[bool, typer.Option("--messages", help="Also erase the user's messages.")] = False,
 ) -> None:
     """Permanently close an account. Its messages are kept, and its username cannot be reused.
+
+    With --other, the user's private chats leave all join links, and the invitations that the user sent end.
 
     Examples:
         telegraft auth close bob --other --messages

@@ -31,7 +31,7 @@ CHAT_VERSIONS: Final = {
     10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
     11: ChatVersions(database=10, snapshot=9, commands=9),  # unchanged
     12: ChatVersions(database=11, snapshot=10, commands=10),  # opened registration, standby claims
-    13: ChatVersions(database=11, snapshot=10, commands=10),  # unchanged
+    13: ChatVersions(database=11, snapshot=10, commands=11),  # stricter rules for codes, links and invitations
 }
 """By format."""
 

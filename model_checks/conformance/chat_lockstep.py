@@ -479,7 +479,7 @@ class Lockstep:
         self.term = 1
         self.step_limit = 0
         """The step limit that the leader gives to the next entries; 0 as in earlier releases."""
-        self.rules_version = spec.RULES_V10
+        self.rules_version = spec.RULES_V11
         """The version of the rules that the leader selects for the next entries; 0 as in earlier releases."""
         self.agrees = True
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""

@@ -188,7 +188,7 @@ def _wrap_handler(command: type, wrapper: Wrapper) -> Replacement:
 
 
 def _keeping_sessions(original: Original, *arguments: Any) -> Any:
-    with injected(_demo_bug("kept-sessions", wrap(accounts, "end_sessions_except", lambda *_: None))):
+    with injected(_demo_bug("kept-sessions", wrap(accounts, "revoke_all", lambda *_: None))):
         return original(*arguments)
 
 

@@ -30,3 +30,4 @@ from telegraft.spec.chat.chats import *  # noqa: F403
 from telegraft.spec.chat.old_rules import RULES_V6 as RULES_V6
 from telegraft.spec.chat.old_rules import RULES_V7 as RULES_V7
 from telegraft.spec.chat.old_rules import RULES_V10 as RULES_V10
+from telegraft.spec.chat.old_rules import RULES_V11 as RULES_V11

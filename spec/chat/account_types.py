@@ -41,7 +41,7 @@ class ResetCode(NamedTuple):
 
     user_id: int
     secret: str  # a digest
-    ends_ms: int  # log time at which it expires; 0 once the password has changed or the issuer is demoted
+    ends_ms: int  # log time at which it expires; 0 once the password has changed or the code is revoked
     issuer: int = UNKNOWN_ISSUER
 
 

@@ -18,8 +18,9 @@ accepted, declined or revoked, and stays valid if the chat becomes private. Remo
 invitation, whichever the user has. A *ban* does the same, and keeps the user from joining or being invited, even to an
 open chat. ``telegraft.spec.chat.permissions`` states what users may rely on.
 
-*Withdrawal.* A ban also withdraws the pending invitations that the user sent. A user sees only the last invitation to a
-chat, so the chat remembers what that *replaced*: other members' invitations, or being a guest. Those stay valid.
+*Withdrawal.* A removal or a ban also withdraws the pending invitations that the user sent, even if the user has left
+since. A user sees only the last invitation to a chat, so the chat remembers what that *replaced*: other members'
+invitations, or being a guest. Those stay valid.
 
 *Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
 A deleted message cannot be edited. Reactions can be deleted too.
@@ -367,7 +368,7 @@ def invite(state: State, chat: Chat, new_id: int, command: Invite) -> tuple[Stat
 
     # The user need not exist. If the id is out of range, the message is still posted, but nobody is invited.
     if can_be_invited(chat, user):
-        # If the actor is banned later, the user keeps any right to join that predates this invitation.
+        # If the actor is put out later, the user keeps any right to join that predates this invitation.
         chat = remember_admission(chat, user)
         chat = with_invitation(chat, user, command.actor)
     if abs(user) <= ID_MAX:
@@ -413,13 +414,22 @@ def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[Stat
 
 
 def remove(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """End a user's membership, role and admission. Removing a non-member revokes that user's invitation."""
+    """End a user's membership, role and admission, and withdraw the invitations that the user sent."""
     user = command.user_id
+    if not is_involved(chat, user):
+        return state, Unchanged(chat.as_of)
+
+    chat = withdraw_invitations(chat, invitees_of(chat, user), user)
     if user in chat.members:
-        chat = without_admission(chat, user)
-        chat = without_member(chat, user)
-        return post(state, chat, new_id, "remove", command, command.text)
-    return uninvite(state, chat, new_id, command)
+        return end_membership(state, chat, new_id, command)
+    return post(state, without_admission(chat, user), new_id, "uninvite", command, command.text)
+
+
+def end_membership(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
+    """End a member's membership, role and admission."""
+    chat = without_admission(chat, command.user_id)
+    chat = without_member(chat, command.user_id)
+    return post(state, chat, new_id, "remove", command, command.text)
 
 
 def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
@@ -455,13 +465,11 @@ def exclude(state: State, new_id: int, command: Manage, invitees: Iterable[int])
     user = command.user_id
     chat = chat_of(state, command.chat_id)
     if user in chat.members:
-        state, _ = remove(state, chat, new_id, command._replace(kind="remove", txn_id=""))
+        state, _ = end_membership(state, chat, new_id, command._replace(txn_id=""))
         chat = chat_of(state, chat.chat_id)
 
     chat = without_admission(chat, user)._replace(banned=chat.banned | {user})
-    for invitee in invitees:
-        chat = withdraw_invitation(chat, invitee, user)
-    return with_chat(state, chat)
+    return with_chat(state, withdraw_invitations(chat, invitees, user))
 
 
 def unban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
@@ -585,6 +593,11 @@ def is_admitted(chat: Chat, user_id: int) -> bool:
     return user_id in (chat.guests or ()) or user_id in chat.invited
 
 
+def is_involved(chat: Chat, user_id: int) -> bool:
+    """Return whether a removal would take anything from the user: a membership, an admission or a sent invitation."""
+    return user_id in chat.members or is_admitted(chat, user_id) or bool(invitees_of(chat, user_id))
+
+
 def with_guest(chat: Chat, user_id: int) -> Chat:
     """Return the chat with the user among its guests, if it is private."""
     if chat.guests is None:
@@ -621,7 +634,15 @@ def remember_admission(chat: Chat, user_id: int) -> Chat:
 
 def invitees_of(chat: Chat, user_id: int) -> list[int]:
     """Return the users who have a pending or replaced invitation from this user, in ascending order."""
+    if user_id == OWN_RIGHT:  # the id of no user
+        return []
     return sorted(invitee for invitee, inviter in chat.invitations | chat.replaced if inviter == user_id)
+
+
+def withdraw_invitations(chat: Chat, invitees: Iterable[int], inviter: int) -> Chat:
+    for invitee in invitees:
+        chat = withdraw_invitation(chat, invitee, inviter)
+    return chat
 
 
 def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:

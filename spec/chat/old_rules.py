@@ -3,7 +3,14 @@
 Each log entry names the version of the rules that apply to it, so that it always replays as it first did. This module
 states how each version differs from today's. A command that it does not list has today's rules under every version.
 
-Before ``RULES_V10``:
+Before ``RULES_V11``:
+
+- Reset codes and join links outlived their issuer's password and sessions.
+- A removal withdrew no invitations, and changed join links only if it ended a membership.
+- Closing another user's account changed neither the links to that user's chats nor the invitations that it had sent.
+- The webhooks of an account that was being closed lasted until the last step.
+
+Before ``RULES_V10``, in addition:
 
 - Registration was open until an administrator closed it, and a claim admitted nobody.
 - The names that notify everyone could be registered.
@@ -30,9 +37,9 @@ from __future__ import annotations
 
 from functools import partial
 
+from telegraft.spec.chat import bots, service
 from telegraft.spec.chat import chats as chat
-from telegraft.spec.chat import service
-from telegraft.spec.chat.account_rules import accounts, administrators, erasure, sessions
+from telegraft.spec.chat.account_rules import accounts, administrators, erasure, join_links, sessions
 from telegraft.spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AccountWrite,
@@ -41,14 +48,18 @@ from telegraft.spec.chat.account_types import (
     DeleteChat,
     Done,
     DoneInPart,
+    EndOtherSessions,
     ForgetTexts,
     IssueResetCode,
     OfferClaim,
+    RedeemResetCode,
     Register,
     RegisterByLink,
     Reply,
     Request,
+    ResetPassword,
     SetAdministrator,
+    SetPassword,
     SetRegistration,
     State,
 )
@@ -72,6 +83,7 @@ from telegraft.spec.chat.types import (
 RULES_V6 = 6
 RULES_V7 = 7
 RULES_V10 = 10
+RULES_V11 = 11
 """The versions of the rules; the last is today's. Entries from before ``RULES_V6`` have the version 0."""
 
 DELETE_LIMIT = 1000
@@ -87,8 +99,10 @@ ACCOUNT_WRITES = (IssueResetCode, SetAdministrator, CloseAccount, DeleteChat, Fo
 REGISTRATIONS = (CreateUser, Register, RegisterByLink)
 CHANGED_IN_V10 = (*REGISTRATIONS, SetRegistration, OfferClaim, Join, Leave, Manage)
 
+REVOCATIONS = (EndOtherSessions, SetPassword, ResetPassword, RedeemResetCode)
 
-def apply(state: State, command: Command, step_limit: int = 0, rules_version: int = RULES_V10) -> tuple[State, Reply]:
+
+def apply(state: State, command: Command, step_limit: int = 0, rules_version: int = RULES_V11) -> tuple[State, Reply]:
     """Apply a command with the step limit and the rules version of its log entry, whichever release wrote that."""
     request = service.request_of(command)
     if not differs(request, step_limit, rules_version):
@@ -103,6 +117,8 @@ def apply(state: State, command: Command, step_limit: int = 0, rules_version: in
 
 def differs(request: Request, step_limit: int, rules_version: int) -> bool:
     """Return whether a request may have another result than under today's rules. The functions below assume so."""
+    if is_removal(request) or isinstance(request, (*REVOCATIONS, CloseAccount)):
+        return rules_version < RULES_V11
     if isinstance(request, CHANGED_IN_V10):
         return rules_version < RULES_V10
     if isinstance(request, CHAT_WRITES):
@@ -112,6 +128,10 @@ def differs(request: Request, step_limit: int, rules_version: int) -> bool:
     if isinstance(request, DeleteChat | ForgetTexts):
         return rules_version < RULES_V6 or not step_limit
     return isinstance(request, ACCOUNT_WRITES) and rules_version < RULES_V7
+
+
+def is_removal(request: Request) -> bool:
+    return isinstance(request, Manage) and request.kind == "remove"
 
 
 def dispatch(
@@ -124,11 +144,13 @@ def dispatch(
         return changed._replace(is_registration_opened=state.is_registration_opened), reply
     if isinstance(request, OfferClaim):
         return offer_claim(state, request)
-    if isinstance(request, Manage) and rules_version >= RULES_V7:
+    if isinstance(request, Manage) and rules_version >= RULES_V10:
+        return write_removal(state, request)
+    if isinstance(request, Manage) and rules_version >= RULES_V7 and not is_removal(request):
         return service.write_chat(state, request, step_limit)
     if isinstance(request, CHAT_WRITES):
         return write_chat(state, request, step_limit, rules_version)
-    assert isinstance(request, ACCOUNT_WRITES)
+    assert isinstance(request, (*ACCOUNT_WRITES, *REVOCATIONS))
     return write_account(state, request, session_id, step_limit, rules_version)
 
 
@@ -153,6 +175,16 @@ def write_chat(state: State, command: chat.Write, step_limit: int, rules_version
                 state = state._replace(chat=with_succession(state.chat, command.chat_id, rules_version))
                 return erasure.without_texts(state, edits), DoneInPart(0)
     return state._replace(chat=changed), reply
+
+
+def write_removal(state: State, command: Manage) -> tuple[State, Reply]:
+    """Apply a removal under ``RULES_V10``. Only that of a member ends webhooks and changes join links."""
+    changed, reply = write_chat(state, command, 0, RULES_V10)
+    before = chat.chat_of(state.chat, command.chat_id)
+    if chat.chat_of(changed.chat, command.chat_id).members != before.members:
+        changed = bots.without_ended_webhooks(changed, command.chat_id, command.user_id)
+        changed = join_links.without_private_chat(changed, before)
+    return changed, reply
 
 
 def write_on_chat(
@@ -224,10 +256,12 @@ def invite(
 def remove(
     state: chat.State, subject: Chat, new_id: int, command: Manage, rules_version: int
 ) -> tuple[chat.State, chat.Reply]:
-    """Remove a user. Before ``RULES_V6``, a non-member keeps the right to join."""
-    if rules_version < RULES_V6 and command.user_id not in subject.members:
+    """Remove a user, and keep the invitations that the user sent. Before ``RULES_V6``, a non-member may still join."""
+    if command.user_id in subject.members:
+        return chat.end_membership(state, subject, new_id, command)
+    if rules_version < RULES_V6:
         return state, Unchanged(subject.as_of)
-    return chat.remove(state, subject, new_id, command)
+    return chat.uninvite(state, subject, new_id, command)
 
 
 def ban(state: chat.State, subject: Chat, new_id: int, command: Manage) -> tuple[chat.State, chat.Reply]:
@@ -286,8 +320,26 @@ def write_account(
             return forget_texts(state, command, step_limit, rules_version)
         case IssueResetCode() if reason is None:
             return sessions.with_reset_code(state, command.user_id, command.secret, UNKNOWN_ISSUER), reply
-        case SetAdministrator() | CloseAccount():
+        case SetAdministrator():
             return with_old_reset_codes(state, changed), reply
+        case CloseAccount() if reason is None and chat.user_exists(state.chat, command.user_id):
+            return close_account(state, command, step_limit, rules_version)
+        case EndOtherSessions() if reason is None:
+            return sessions.remove_other_sessions(state, command.actor, session_id), reply
+        case SetPassword() if reason is None:
+            return sessions.set_password(state, command, session_id, sessions.remove_other_sessions)
+        case ResetPassword():
+            return sessions.reset_password(state, command, sessions.remove_other_sessions)
+        case RedeemResetCode():
+            return sessions.redeem_reset_code(state, command, sessions.remove_other_sessions)
+    return changed, reply
+
+
+def close_account(state: State, command: CloseAccount, limit: int, rules_version: int) -> tuple[State, Reply]:
+    """Close an account without putting its user out, whoever the actor is."""
+    changed, reply = accounts.delete_account(state, command, limit)
+    if rules_version < RULES_V7:
+        changed = with_old_reset_codes(state, changed)
     return changed, reply
 
 
@@ -297,7 +349,7 @@ def with_old_reset_codes(before: State, after: State) -> State:
     return after._replace(reset_codes=tuple(old if old.issuer == UNKNOWN_ISSUER else new for old, new in pairs))
 
 
-def delete_chat(state: State, command: DeleteChat, limit: int, rules_version: int = RULES_V10) -> tuple[State, Reply]:
+def delete_chat(state: State, command: DeleteChat, limit: int, rules_version: int = RULES_V11) -> tuple[State, Reply]:
     """Delete a chat. Without a step limit, delete its people and markers, but at most ``DELETE_LIMIT`` messages."""
     state = state._replace(chat=with_succession(state.chat, command.chat_id, rules_version))
     changed, reply = accounts.delete_chat_in_phases(state, command, limit)

@@ -19,7 +19,7 @@ from itertools import permutations, product
 from typing import NamedTuple
 
 from telegraft.spec import chat
-from telegraft.spec.chat import RULES_V10, old_rules, user_views, without_accounts
+from telegraft.spec.chat import RULES_V11, old_rules, user_views, without_accounts
 from telegraft.spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
 from telegraft.spec.chat.account_types import State as Service
 from telegraft.spec.chat.service import apply
@@ -49,6 +49,9 @@ MANAGE_ACTIONS = {
     "Demote": "member",
     "Transfer": "owner",
 }
+PUTTING_OUT = ("Remove", "Ban", "CloseOther")
+"""The actions that withdraw the invitations of their user. In ``CloseOther``, the actor stands for an administrator."""
+
 NEW_IN_V6 = ("Decline", "Ban", "Unban")
 
 
@@ -114,6 +117,7 @@ def clear_caches() -> None:
 def _possible(c: Constants) -> Sequence[Action]:
     """Return every action for every choice of users, whether or not it is enabled."""
     possible = [Action("Upgrade")]
+    possible += [Action("CloseOther", actor, user) for actor, user in permutations(_users(c), 2)]
     for actor in _users(c):
         possible += [Action(name, actor) for name in (*OWN_ACTIONS, "CloseAccount")]
     for name in ("Invite", *MANAGE_ACTIONS):
@@ -129,7 +133,7 @@ def step(c: Constants, state: State, action: Action) -> State:
     if action.name == "Upgrade":
         if not c.upgrade or state.rules_version:
             raise Disabled("the cluster is upgraded at most once")
-        return state._replace(rules_version=RULES_V10)
+        return state._replace(rules_version=RULES_V11)
 
     if action.name in NEW_IN_V6 and not state.rules_version:
         raise Disabled("earlier releases lack this command")
@@ -144,7 +148,7 @@ def step(c: Constants, state: State, action: Action) -> State:
     if not _is_checked(c, state):
         return after
 
-    # A user's status after a ban depends on the remaining inviters, so update those first.
+    # An invited user's status depends on the remaining inviters, so update those first.
     after = after._replace(told_by=_told_by(state, action))
     told = tuple(_told(state, action, reply, after, user) for user in _users(c))
     told_by = frozenset((user, inviter) for user, inviter in after.told_by if told[user - 1] == INVITED)
@@ -154,10 +158,10 @@ def step(c: Constants, state: State, action: Action) -> State:
 def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     """Return who has been invited by whom after an accepted action, as (invitee, inviter) pairs.
 
-    An invitation adds a pair, and a ban drops the pairs in which the banned user is the inviter.
+    An invitation adds a pair, and putting a user out drops the pairs in which that user is the inviter.
     """
     name, actor, user = action
-    if name == "Ban":
+    if _puts_out(before, action):
         return frozenset((invitee, inviter) for invitee, inviter in before.told_by if inviter != user)
     if name != "Invite":
         return before.told_by
@@ -165,13 +169,18 @@ def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     was_told = bool(before.told[user - 1])
     is_private = before.guests is not None
     if is_private and not was_told and _can_read(before, user):
-        # The user could already join. Record that right as a self-invitation, so that it survives a ban of the actor.
+        # The user could already join. Record that right as a self-invitation, which outlasts that of the actor.
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
 
 
-def _told_after_ban(after: State, invitee: int) -> str:
-    """Return the status of an invited user after the ban of another user, who may have been the inviter."""
+def _puts_out(before: State, action: Action) -> bool:
+    is_closed_already = action.name == "CloseOther" and action.user not in before.accounts
+    return action.name in PUTTING_OUT and not is_closed_already
+
+
+def _told_after_withdrawal(after: State, invitee: int) -> str:
+    """Return the status of an invited user after another user, who may have been the inviter, was put out."""
     inviters = {inviter for user, inviter in after.told_by if user == invitee}
     if inviters - {invitee}:
         return INVITED
@@ -196,8 +205,8 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
         return _told_to_subject(before, action, reply, after, user)
 
     told = before.told[user - 1]
-    if action.name == "Ban" and told == INVITED:
-        return _told_after_ban(after, user)
+    if _puts_out(before, action) and told == INVITED:
+        return _told_after_withdrawal(after, user)
     return told
 
 
@@ -270,6 +279,8 @@ def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat
     name, actor, user = action
     if name == "CloseAccount":
         return CloseAccount(actor, actor, "")
+    if name == "CloseOther":
+        return CloseAccount(actor, user, "")
     if name == "Invite":
         return chat.Invite(actor, chat_id, txn_id, user)
     if name in MANAGE_ACTIONS:
@@ -302,7 +313,7 @@ def within(c: Constants, state: State) -> str | None:
 
 
 def action_names(c: Constants) -> Sequence[str]:
-    return ("Upgrade", *OWN_ACTIONS, "CloseAccount", "Invite", *MANAGE_ACTIONS)
+    return ("Upgrade", *OWN_ACTIONS, "CloseAccount", "CloseOther", "Invite", *MANAGE_ACTIONS)
 
 
 # --- what users can observe ------------------------------------------------------------------------------------
@@ -440,6 +451,8 @@ def only_the_owner_gives_up_the_chat(c: Constants, before: State, action: Action
 
     owner = _shown_owner(before)
     if action.name in ("Transfer", "CloseAccount") and action.actor == owner:
+        return True
+    if action.name == "CloseOther" and action.user == owner:
         return True
     return owner not in before.accounts or owner == _shown_owner(after)
 

@@ -128,17 +128,17 @@ def write_membership(
     for user_id in before.members ^ after.members:
         changed = bots.without_ended_webhooks(changed, command.chat_id, user_id)
 
-    is_removal = isinstance(command, chat.Manage) and after.members < before.members
+    is_removal = isinstance(command, chat.Manage) and command.kind == "remove" and after.as_of > before.as_of
     is_ban = not after.banned <= before.banned
-    if before.guests is not None and (is_removal or is_ban):
-        changed = join_links.without_chat(changed, command.chat_id)
+    if is_removal or is_ban:
+        changed = join_links.without_private_chat(changed, before)
     return changed, reply
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[State, Reply]:
     """Apply a write that ``telegraft.spec.chat.chats`` defines, and return the new state and the response.
 
-    Deleting a message with many edits, or banning a user who sent many invitations, may exceed ``step_limit``. Then
+    Deleting a message with many edits, or putting out a user who sent many invitations, may exceed ``step_limit``. Then
     only the first edits or invitations are handled, and ``DoneInPart`` tells the caller to repeat the command.
     """
     # Try the whole command first. A rejection, a retry or a no-op assigns no id, and is never split into steps.
@@ -151,11 +151,15 @@ def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[Stat
             state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
             return without_texts(state, edits), DoneInPart(0)
 
-    if isinstance(command, chat.Manage) and command.kind == "ban" and takes_effect:
+    if isinstance(command, chat.Manage) and command.kind in ("remove", "ban") and takes_effect:
         invitees = excess_invitees(state, command, step_limit)
         if invitees:
             service = chat.with_succession(state.chat, command.chat_id)
-            service = chat.exclude(service, chat.next_id(service, command.proposed_id), command, invitees)
+            if command.kind == "ban":
+                service = chat.exclude(service, chat.next_id(service, command.proposed_id), command, invitees)
+            else:
+                subject = chat.chat_of(service, command.chat_id)
+                service = chat.with_chat(service, chat.withdraw_invitations(subject, invitees, command.user_id))
             return state._replace(chat=service), DoneInPart(0)
 
     return state._replace(chat=changed), reply

@@ -144,7 +144,7 @@ class _Chat(Subject):
         if isinstance(command, spec.Query):
             return self.service.query(command)
         stamp = (1 + self.simulation.now // NS_PER_MS) << spec.TIME_SHIFT
-        effect = self.service.write(command, stamp, spec.RULES_V10, responses=None)
+        effect = self.service.write(command, stamp, spec.RULES_V11, responses=None)
         self.service, _ = self.service.after(effect)
         return effect.reply
 

@@ -20,8 +20,8 @@ DIRECTORY = -1
 """The log key of the user directory. The key of a chat is its id."""
 
 FIRST_RULES = 0
-TODAYS_RULES = spec.RULES_V10
-RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, spec.RULES_V7, TODAYS_RULES)
+TODAYS_RULES = spec.RULES_V11
+RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, spec.RULES_V7, spec.RULES_V10, TODAYS_RULES)
 """The versions of the rules (``spec/chat/old_rules.py``). A cluster adopts the next when all members know it, and
 never goes back."""
 
@@ -180,6 +180,10 @@ def is_reuse(reply: spec.Reply | None) -> bool:
 def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
     """Return whether a command is a ban, the only write that can append two entries: a removal, then the ban."""
     return isinstance(command, spec.Manage) and command.kind == "ban"
+
+
+def is_removal(command: spec.Command) -> TypeGuard[spec.Manage]:
+    return isinstance(command, spec.Manage) and command.kind == "remove"
 
 
 def first_rules_with(command: spec.Command) -> int:

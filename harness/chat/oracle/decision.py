@@ -14,7 +14,7 @@ from linearizability.search.just_in_time import Search
 from linearizability.search.witness import order_error
 from linearizability.subclass_overrides import built_in
 from telegraft.harness.chat.oracle import excuses
-from telegraft.harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, changed_before_v10
+from telegraft.harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES
 from telegraft.harness.chat.oracle.conflicts import conflicts_of
 from telegraft.harness.chat.oracle.evidence import Evidence, reports_whole_length
 from telegraft.harness.chat.oracle.explanation import explain_reply
@@ -70,15 +70,12 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> FastRes
 
 def possible_rules(evidence: Evidence) -> tuple[int, ...]:
     """Return the rules under which the history may have begun, the newest first, without those that change nothing."""
-    changed = [call.command for call in evidence.calls if evidence.depends_on_rules(call.command)]
-    versions = [TODAYS_RULES]
-    if not all(map(changed_before_v10, changed)):
-        versions.append(spec.RULES_V7)
-    if any(map(changed_before_v10, changed)):
-        versions += [spec.RULES_V6, FIRST_RULES]
-    elif evidence.oldest_rules == FIRST_RULES and not all(map(reports_whole_length, evidence.calls)):
-        versions.append(FIRST_RULES)
-    return tuple(versions)
+    versions = {TODAYS_RULES}
+    for call in evidence.calls:
+        versions.update(evidence.rules_that_differ(call.command))
+    if evidence.oldest_rules == FIRST_RULES and not all(map(reports_whole_length, evidence.calls)):
+        versions.add(FIRST_RULES)
+    return tuple(sorted(versions, reverse=True))
 
 
 def _find_order(evidence: Evidence) -> _Order | Anomaly:

@@ -27,6 +27,7 @@ from telegraft.harness.chat.oracle.commands import (
     acknowledged_entry,
     changed_before_v10,
     is_rejected,
+    is_removal,
     log_of,
     scope_of_entry,
 )
@@ -71,12 +72,15 @@ class Evidence:
         lookups = (call.operation for call in self.calls if type(call.command) is spec.FindUser)
         openings = [op for op in lookups if op.input[1].get(OPEN_DIRECTORY)]
         self.opened_ns = min((op.call for op in openings), default=math.inf)
-        self.oldest_rules = max(map(_rules_declared_by, openings), default=FIRST_RULES)
+        self.oldest_rules, self.newest_rules = max(
+            map(_rules_declared_by, openings), default=(FIRST_RULES, TODAYS_RULES)
+        )
 
         commands = [call.command for call in self.calls]
         private_chats = {command.chat_id for command in commands if type(command) is spec.MakePrivate}
         leaves = (command for command in commands if type(command) is spec.Leave)
         self._private_leaves = {(leave.chat_id, leave.actor) for leave in leaves if leave.chat_id in private_chats}
+        self._inviters = {(command.chat_id, command.actor) for command in commands if type(command) is spec.Invite}
 
         self.is_relaxed = False  # whether its requests take the steps of ``relaxation``
         self.upgraded_ns: Mapping[int, float] = {}  # if so, by when each version of the rules had begun
@@ -100,13 +104,20 @@ class Evidence:
 
     def depends_on_rules(self, command: spec.Command) -> bool:
         """Return whether the versions of the rules that the history allows differ in what they do with a command."""
-        if self.oldest_rules == TODAYS_RULES:
-            return False
-        if type(command) is spec.Join:
-            return (command.chat_id, command.actor) in self._private_leaves
-        if type(command) is spec.CreateUser:
-            return spec.notifies_everyone(command.username)
-        return self.oldest_rules < spec.RULES_V7 and changed_before_v10(command)
+        return self.oldest_rules < self.newest_rules and bool(self.rules_that_differ(command))
+
+    def rules_that_differ(self, command: spec.Command) -> list[int]:
+        """Return the earlier versions that the history allows, after which the rule for a command may have changed."""
+        versions = []
+        if is_removal(command) and (command.chat_id, command.user_id) in self._inviters:
+            versions.append(spec.RULES_V10)
+        if type(command) is spec.Join and (command.chat_id, command.actor) in self._private_leaves:
+            versions.append(spec.RULES_V7)
+        if type(command) is spec.CreateUser and spec.notifies_everyone(command.username):
+            versions.append(spec.RULES_V7)
+        if changed_before_v10(command):
+            versions += [spec.RULES_V6, FIRST_RULES]
+        return [rules for rules in versions if self.oldest_rules <= rules < self.newest_rules]
 
     def next_id(self, last_id: int) -> float:
         """Return the least id after ``last_id`` that a reply shows, or infinity."""
@@ -248,6 +259,9 @@ def is_beyond_retention(since_ms: int, entry_id: int) -> bool:
     return (entry_id >> spec.TIME_SHIFT) - since_ms > spec.RETENTION_MS
 
 
-def _rules_declared_by(opening: Operation) -> int:
-    """Return the oldest rules that a lookup with ``OPEN_DIRECTORY`` allows."""
-    return TODAYS_RULES if opening.input[1][OPEN_DIRECTORY] == TODAYS_RULES else spec.RULES_V7
+def _rules_declared_by(opening: Operation) -> tuple[int, int]:
+    """Return the oldest and the newest rules that a lookup with ``OPEN_DIRECTORY`` allows."""
+    declared = opening.input[1][OPEN_DIRECTORY]
+    if declared in (spec.RULES_V10, TODAYS_RULES):
+        return declared, declared
+    return spec.RULES_V7, spec.RULES_V10

@@ -10,8 +10,8 @@ is a violation if the history rules its excuse out:
 * No reply may follow an old rule after an earlier reply has needed a newer one.
 
 The directory *opens* at the lookup with ``open_directory``, which every run of real nodes has recorded since 0.3.0.
-That lookup rules out the rules of earlier releases. The remaining ones may become newer at any point, as in a rolling
-upgrade, but never older.
+That lookup rules out the rules of other releases, and the newest that remain count as today's. The rules may become
+newer at any point, as in a rolling upgrade, but never older.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ KEPT_REACTION = "a refusal to delete a reaction, which is right only in a releas
 OLD_ADMISSION = "a reply about an invitation or a right to join that is right only in a release before 0.3.0"
 OLD_RETURN = "a return to a private chat without a new invitation, as releases before 0.11.0 allowed"
 OLD_USERNAME = "a username that notifies everyone, as releases before 0.11.0 allowed"
+OLD_REMOVAL = "a reply that is right only if a removal withdrew no invitations, as in releases before 0.12.0"
 
 MAX_NAMED_CALLS = 3
 
@@ -134,7 +135,7 @@ def by_old_rules(order: Sequence[Request], rules: int) -> dict[str, list[Call]]:
 
         is_retry = not call.is_query and call.scope in excused_scopes
         if appends or (request.expected is not None and not is_retry):
-            excused[_old_rule(state, request, appends=appends)].append(call)
+            excused[_old_rule(state, request, rules, appends=appends)].append(call)
         if request.transaction:
             excused_scopes.add(call.scope)
 
@@ -149,7 +150,7 @@ def _step_like(state: State, request: Request, reached: State) -> State | None:
     return next((after for after in successors(state, request) if after.last_id == reached.last_id), None)
 
 
-def _old_rule(state: State, request: Request, *, appends: bool) -> str:
+def _old_rule(state: State, request: Request, rules: int, *, appends: bool) -> str:
     if specified_reply(state, request) == request.expected:
         return TOLD_LENGTH
     if isinstance(request.call.command, spec.SendAbout):
@@ -158,10 +159,10 @@ def _old_rule(state: State, request: Request, *, appends: bool) -> str:
         return OLD_USERNAME
     if appends and isinstance(request.call.command, spec.Join) and _may_return(state, request.call.command):
         return OLD_RETURN
-    return OLD_ADMISSION
+    return OLD_REMOVAL if rules >= spec.RULES_V7 else OLD_ADMISSION
 
 
 def _may_return(state: State, join: spec.Join) -> bool:
-    """Return whether the last rules before today's accept a join."""
+    """Return whether the rules before ``RULES_V10`` accept a join."""
     effect = state.service.write(join, 0, spec.RULES_V7, None)
     return isinstance(effect.reply, spec.Posted)

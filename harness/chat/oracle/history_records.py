@@ -43,7 +43,7 @@ OPEN_DIRECTORY = "open_directory"
 their accounts and close registration. Those users must not have the names that the history uses.
 
 The harness has written it since release 0.3.0, and runs only nodes of its own release. So it also rules out the
-rules before that release. Since 0.11.0, its value is the version of today's rules, which rules out all others."""
+rules before that release. Since 0.11.0, its value is that release's rules version, which rules out all others."""
 
 Json: TypeAlias = dict[str, Any]
 

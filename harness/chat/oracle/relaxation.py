@@ -21,6 +21,7 @@ from telegraft.harness.chat.oracle.commands import (
     first_rules_with,
     is_ban,
     is_rejected,
+    is_removal,
     log_of,
 )
 from telegraft.harness.chat.oracle.evidence import Evidence
@@ -98,8 +99,8 @@ def _affected_users(service: Service, chat: spec.Chat, command: spec.Command) ->
     match command:
         case spec.Join() | spec.Decline():
             return [command.actor]
-        case spec.Manage(kind="ban", user_id=banned):
-            return [banned, *service.possible_invitees(chat.chat_id, banned)]
+        case spec.Manage(kind="ban" | "remove", user_id=user):
+            return [user, *service.possible_invitees(chat.chat_id, user)]
         case spec.Invite() | spec.Manage():
             return [command.user_id]
         case spec.MakePrivate() if chat.guests is None:
@@ -114,10 +115,12 @@ def _merged(state: State, command: spec.Command, reached: list[tuple[int, State]
     if chat is None or all(user == NOBODY for user, _ in reached):
         return oldest
 
-    # A second ban appends if anyone still has an invitation from that user. It does not show who.
+    # These two append if anyone still has an invitation from that user. They do not show who.
     is_second_ban = is_ban(command) and command.user_id in chat.banned
+    removes_outsider = is_removal(command) and command.user_id not in chat.members
     before = {user: state.service.possible_rights(chat.chat_id, user) for user, _ in reached}
-    changed = {user: dict(before[user]) if is_second_ban else {} for user, _ in reached}
+    may_be_others = is_second_ban or (removes_outsider and len(before) > 1)
+    changed = {user: dict(before[user]) if may_be_others else {} for user, _ in reached}
     for user, after in reached:
         right = after.service.right_of(chat.chat_id, user)
         changed[user][right] = min(after.rules, changed[user].get(right, after.rules))

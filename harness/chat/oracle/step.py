@@ -95,14 +95,14 @@ def path_of(order: Sequence[Request], rules: int) -> list[State]:
 
 
 def specified_reply(state: State, request: Request) -> spec.Reply:
-    """Return the reply under today's rules, before any length is hidden."""
+    """Return the reply under the newest rules that the history allows, before any length is hidden."""
     call = request.call
     if call.is_query:
         return answer(state.service, request)
     if request.evidence.is_relaxed:
         _, state = right_variants(state, call.command)[-1]
     stored = state.service.stored_responses(call.scope)
-    return state.service.write(call.command, request.stamps[0], TODAYS_RULES, stored).reply
+    return state.service.write(call.command, request.stamps[0], request.evidence.newest_rules, stored).reply
 
 
 def answer(service: Service, request: Request) -> spec.Reply:
@@ -190,13 +190,13 @@ def _attempts(state: State, request: Request) -> Iterator[tuple[Effect, int]]:
             continue
         for responses in variants:
             if state.rules == TODAYS_RULES or not request.depends_on_rules:
-                yield service.write(command, stamp, TODAYS_RULES, responses), state.rules
+                yield service.write(command, stamp, evidence.newest_rules, responses), state.rules
                 continue
 
             # Of several versions with one effect, the oldest is enough, because the upgrade can still follow.
             effects: list[Effect] = []
             oldest = max(state.rules, first_rules_with(command))
-            for rules in (oldest, *[newer for newer in RULES_VERSIONS if newer > oldest]):
+            for rules in (oldest, *[newer for newer in RULES_VERSIONS if oldest < newer <= evidence.newest_rules]):
                 effect = service.write(command, stamp, rules, responses)
                 if effect not in effects:
                     effects.append(effect)

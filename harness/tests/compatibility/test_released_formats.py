@@ -239,7 +239,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
     created = [event.get("creating") for event in events]
-    assert created == [name for later in (5, 6, 9, 10, 12) for name in (*ADDITIONS[later], None)]
+    assert created == [name for later in (5, 6, 9, 10, 12, 13) for name in (*ADDITIONS[later], None)]
 
 
 @pytest.mark.nightly_except("format_1", "format_7")

@@ -143,7 +143,7 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("DELETE", "/v1/sessions", cost=costs.REVOCATION)
     async def end_other_sessions(self, actor: Caller) -> schemas.Done:
-        """End all of the caller's other sessions and revoke the caller's API tokens."""
+        """End the caller's other sessions and API tokens, and the reset codes and join links that the caller issued."""
         return await self._done(commands.EndOtherSessions(actor))
 
     @Operation(
@@ -153,7 +153,7 @@ class AccountEndpoints(EndpointGroup):
         cost=costs.REVOCATION,
     )
     async def set_password(self, actor: Caller, body: schemas.NewPassword) -> schemas.Done:
-        """Set or change the caller's password."""
+        """Set or change the caller's password. This ends all that `DELETE /v1/sessions` ends."""
         username, old_hash = await self._reauthenticate(actor, body.old)
         reject_weak_password(body.new, "new", username)
         hashed = await self._context.passwords.hashed(body.new)
@@ -198,7 +198,7 @@ class AccountEndpoints(EndpointGroup):
         cost=costs.JOB,
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
-        """Close another user's account. Administrators only."""
+        """Close another user's account, with the effects of a removal from each of its chats. Administrators only."""
         return await self._done(commands.CloseAccount(actor, user_id, ""))
 
     @Operation("DELETE", "/v1/users/me/messages", cost=costs.JOB)
@@ -220,7 +220,7 @@ class AccountEndpoints(EndpointGroup):
     async def reset_password(
         self, actor: Caller, address: ClientAddress, user_id: UserId, body: schemas.AnotherPassword
     ) -> schemas.Done:
-        """Reset a user's password. Administrators only."""
+        """Reset a user's password, and end the user's sessions, tokens, issued codes and links. Administrators only."""
         self._context.address_logins.count(address)  # the hash is computed before the caller is authorized
         # If the lookup is rejected, so is the command below, which gives the reason.
         lookup = commands.LookUpUsers(actor, (user_id,))
@@ -245,7 +245,7 @@ class AccountEndpoints(EndpointGroup):
         is_public=True,
     )
     async def redeem_reset_code(self, address: ClientAddress, body: schemas.PasswordReset) -> schemas.Done:
-        """Set a new password with a reset code, and end all of the user's sessions."""
+        """Set a new password with a reset code, and end the user's sessions, tokens, issued codes and links."""
         self._context.address_logins.count(address)
         self._context.account_logins.count(body.username)
         reject_weak_password(body.password, "password", body.username)

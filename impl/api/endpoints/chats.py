@@ -244,6 +244,7 @@ class ChatEndpoints(EndpointGroup):
     async def remove(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a user, who then needs a new invitation to join a private chat. Owner and moderators only.
 
+        Like a ban, this withdraws the invitations that the user sent, and takes a private chat out of all join links.
         This also applies to a user who has already left, or is only invited.
         """
         return await self._change_chat(commands.Manage(actor, chat, txn_id, "remove", user_id))

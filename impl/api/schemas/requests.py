@@ -83,7 +83,7 @@ class NewToken(Body):
 
 
 class NewPassword(Body):
-    """A password change. It ends the user's other sessions."""
+    """A password change. It ends the user's other sessions, API tokens, and issued reset codes and join links."""
 
     old: AnyPassword = Field("", description="Empty if the user has none yet.")
     new: Password

@@ -6,7 +6,7 @@ import msgspec
 
 from telegraft.impl.api.tests.fake_service import STATUS
 from telegraft.impl.chat.commands import (
-    RULES_V10,
+    RULES_V11,
     BeginUpload,
     Write,
     WriteInSession,
@@ -43,7 +43,7 @@ class InMemoryService:
             request = msgspec.structs.replace(request, quota_bytes=self.file_quota_bytes)
             command = WriteInSession(session_id, request) if session_id else request
         payload = encode_command(
-            stamped(with_step_limit(command, self.step_limit, RULES_V10), self.now_ms << TIME_SHIFT)
+            stamped(with_step_limit(command, self.step_limit, RULES_V11), self.now_ms << TIME_SHIFT)
         )
         (reply,) = self.machine.apply([Entry(self.machine.applied_index + 1, 1, payload)])
         return reply

@@ -324,25 +324,25 @@ def correct_clock(state: State, progress: Progress, command: commands.CorrectClo
 
 
 def set_password(state: State, _progress: Progress, command: commands.SetPassword, session_id: int) -> Reply:
-    """Change the caller's password, and end the caller's other sessions."""
+    """Change the caller's password, and revoke the caller's secrets, except the session in use."""
     current_hash = password_hash(state, command.actor)
     if current_hash == command.password:  # a retry
         return Done()
     if current_hash != command.before:  # the hash against which the API verified the old password
         return Rejected("password-changed", 0)
     save_password(state, command.actor, command.password)
-    end_sessions_except(state, command.actor, session_id)
+    revoke_all(state, command.actor, session_id)
     return Done()
 
 
 def reset_password(state: State, _progress: Progress, command: commands.ResetPassword, _session_id: int) -> Reply:
-    """Set a user's password on behalf of an administrator, and end all of that user's sessions."""
+    """Set a user's password on behalf of an administrator, and revoke all of that user's secrets."""
     if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
         return Rejected("unknown-user", 0)
     save_password(state, command.user_id, command.password)
-    end_sessions_except(state, command.user_id, 0)
+    revoke_all(state, command.user_id, 0)
     return Done()
 
 
@@ -358,7 +358,7 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
-    """Set a user's password if the reset code is valid, and end all of that user's sessions."""
+    """Set a user's password if the reset code is valid, and revoke all of that user's secrets."""
     # A node's claim secret also serves as the reset code of an administrator who is locked out.
     if state.database.conn.execute("SELECT 1 FROM offered_claims WHERE claim = ?", (command.secret,)).fetchone():
         account = find_account(state, commands.FindAccount(command.username))
@@ -372,7 +372,7 @@ def redeem_reset_code(state: State, progress: Progress, command: commands.Redeem
     if progress.time_ms >= ends_ms:  # ``ends_ms`` is 0 if the code is unknown or revoked
         return Rejected("wrong-reset-code", 0)
     save_password(state, user_id, command.password)
-    end_sessions_except(state, user_id, 0)
+    revoke_all(state, user_id, 0)
     return Done()
 
 
@@ -382,13 +382,24 @@ def end_session(state: State, _progress: Progress, command: commands.EndSession,
 
 
 def end_other_sessions(state: State, _progress: Progress, command: commands.EndOtherSessions, session_id: int) -> Done:
-    end_sessions_except(state, command.actor, session_id)
+    revoke_all(state, command.actor, session_id)
     return Done()
 
 
-def end_sessions_except(state: State, user_id: int, session_id: int) -> None:
-    """End all of the user's sessions and API tokens except ``session_id``. Pass 0 to keep none."""
+def revoke_all(state: State, user_id: int, session_id: int) -> None:
+    """End the user's sessions and API tokens except ``session_id``, and the codes and links that the user issued.
+
+    Pass 0 to keep no session.
+    """
     delete_sessions(state, "user_id = ? AND session_id != ?", user_id, session_id)
+    if state.rules_version >= commands.RULES_V11 and user_id in load_administrators(state):
+        _end_issued(state, user_id)
+
+
+def _end_issued(state: State, administrator: int) -> None:
+    """End the reset codes and join links that an administrator issued."""
+    reset_codes.end_for_issuer(state, administrator)
+    state.database.conn.execute("DELETE FROM join_links WHERE issuer = ?", (administrator,))
 
 
 def end_webhooks(state: State, chat_id: int, user_id: int, before_id: int) -> None:
@@ -429,8 +440,7 @@ def demote(state: State, user_id: int) -> None:
     """Revoke the user's administrator role, if any, and end the reset codes, join links and backup tokens it issued."""
     if state.database.conn.execute("DELETE FROM administrators WHERE user_id = ?", (storable(user_id),)).rowcount:
         state.cache.auth = None
-        reset_codes.end_for_issuer(state, user_id)
-        state.database.conn.execute("DELETE FROM join_links WHERE issuer = ?", (user_id,))
+        _end_issued(state, user_id)
         delete_sessions(state, "user_id = ? AND +session_id IN backup_tokens", user_id)  # ``+``: search by the user
 
 

@@ -8,8 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+import msgspec
+
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.rules.context import Handlers, Membership, State
+from telegraft.impl.chat.snowflake import ID_MAX
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
 from telegraft.impl.chat.store.database import update_user_version
 from telegraft.impl.chat.store.logical_state import bounds_of
@@ -26,6 +29,13 @@ def is_admitted(state: State, chat_id: int, user_id: int) -> bool:
     return _has_row(state, "guests", chat_id, user_id) or is_invited(state, chat_id, user_id)
 
 
+def is_involved(state: State, chat_id: int, user_id: int) -> bool:
+    """Return whether a removal would take anything from the user: a membership, an admission or a sent invitation."""
+    if _has_row(state, "members", chat_id, user_id) or is_admitted(state, chat_id, user_id):
+        return True
+    return bool(sent_invitations(state, user_id, limit=1, only_chat=chat_id))
+
+
 def is_invited(state: State, chat_id: int, user_id: int) -> bool:
     return _has_row(state, "invitations", chat_id, user_id)
 
@@ -39,13 +49,21 @@ def _has_row(state: State, table: str, chat_id: int, user_id: int) -> bool:
     return state.database.conn.execute(select, (chat_id, user_id)).fetchone() is not None
 
 
-def withdraw_from_links(state: State, chat_id: int) -> None:
-    """Take the private chat out of every join link. Do nothing if the chat is open."""
+def linked_chats(state: State) -> list[int]:
+    """Return the chats of all join links. The limits on links bound their number."""
+    rows = state.database.conn.execute("SELECT DISTINCT value FROM join_links CROSS JOIN json_each(chat_ids)")
+    return [chat_id for (chat_id,) in rows]
+
+
+def withdraw_from_links(state: State, *chat_ids: int) -> None:
+    """Take those of the chats that are private out of every join link."""
     update = """
-        UPDATE join_links SET chat_ids = (SELECT json_group_array(value) FROM json_each(chat_ids) WHERE value != :chat)
-        WHERE EXISTS (SELECT 1 FROM private_chats WHERE chat_id = :chat)
+        UPDATE join_links SET chat_ids = (
+            SELECT json_group_array(value) FROM json_each(chat_ids)
+            WHERE value NOT IN (SELECT value FROM json_each(?)) OR value NOT IN private_chats
+        )
     """
-    state.database.conn.execute(update, {"chat": chat_id})
+    state.database.conn.execute(update, (msgspec.json.encode(chat_ids).decode(),))
 
 
 def add_guest(state: State, chat_id: int, user_id: int) -> None:
@@ -69,7 +87,7 @@ def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) ->
 def remember_admission(state: State, chat_id: int, user_id: int) -> None:
     """Save a non-member's current right to join the chat, before a new invitation replaces it.
 
-    If the new inviter is banned later, ``withdraw_invitation`` restores the saved right.
+    If the new inviter is put out later, ``withdraw_invitation`` restores the saved right.
     """
     if not is_admitted(state, chat_id, user_id):
         return
@@ -94,22 +112,25 @@ def _forget_replaced(state: State, chat_id: int, user_id: int, inviter: int) -> 
     state.database.conn.execute(delete, (chat_id, user_id, inviter))
 
 
-def invitees_of(state: State, chat_id: int, inviter: int, limit: int) -> list[int]:
-    """Return up to ``limit`` users whom ``inviter`` has invited to the chat, in order of id.
+def sent_invitations(state: State, inviter: int, limit: int, only_chat: int = 0) -> list[tuple[int, int]]:
+    """Return up to ``limit`` invitations from ``inviter``, as ascending pairs of a chat and a user.
 
-    An invitation counts if it is pending, or if another user's invitation has replaced it.
+    An invitation counts if it is pending, or if another user's has replaced it. An ``only_chat`` of 0 means all chats.
     """
+    if inviter == OWN_RIGHT:  # the id of no user
+        return []
+
     rows = state.database.conn.execute(
         """
-        SELECT user_id FROM invitations INDEXED BY invitations_by_inviter
-        WHERE chat_id = :chat AND invited_by = :inviter
-        UNION ALL SELECT user_id FROM replaced_invitations INDEXED BY replaced_by_inviter
-        WHERE chat_id = :chat AND invited_by = :inviter
-        ORDER BY user_id LIMIT :limit
+        SELECT chat_id, user_id FROM invitations INDEXED BY sent_invitations
+        WHERE invited_by = :inviter AND chat_id BETWEEN :first AND :last
+        UNION ALL SELECT chat_id, user_id FROM replaced_invitations INDEXED BY sent_replaced
+        WHERE invited_by = :inviter AND chat_id BETWEEN :first AND :last
+        ORDER BY chat_id, user_id LIMIT :limit
         """,
-        {"chat": chat_id, "inviter": inviter, "limit": limit},
+        {"inviter": inviter, "first": only_chat, "last": only_chat or ID_MAX, "limit": limit},
     )
-    return [user_id for (user_id,) in rows]
+    return rows.fetchall()
 
 
 def withdraw_invitation(state: State, chat_id: int, user_id: int, inviter: int, *, is_owner: bool) -> None:
@@ -145,8 +166,7 @@ def revoke(state: State, chat_id: int, user_id: int) -> None:
 
 
 def ban(state: State, chat_id: int, user_id: int) -> None:
-    revoke(state, chat_id, user_id)
-    state.database.conn.execute("INSERT OR IGNORE INTO bans (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
+    state.database.conn.execute("INSERT INTO bans (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
     update_user_version(state.database.conn)
 
 

@@ -381,6 +381,8 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
 
     if kind == "ban":
         return _ban(state, progress, command, new_id, membership)
+    if kind == "remove" and state.rules_version >= commands.RULES_V11:
+        return _remove(state, progress, command, new_id, membership)
     if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
         kind = "uninvite"
 
@@ -397,10 +399,7 @@ def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: i
     """
     match kind:
         case "remove" if is_member:
-            _end_membership(state, chat_id, user_id)
-            admission.revoke(state, chat_id, user_id)
-            if state.rules_version >= commands.RULES_V10:
-                admission.withdraw_from_links(state, chat_id)
+            _shut_out(state, chat_id, user_id)
         case "uninvite" if not is_member and admission.is_admitted(state, chat_id, user_id):
             admission.revoke(state, chat_id, user_id)
         case "unban" if admission.is_banned(state, chat_id, user_id):
@@ -412,40 +411,75 @@ def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: i
     return True
 
 
-def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
-    """Ban a user from a chat, and withdraw the invitations that the user has sent.
+def _remove(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
+    """Put a user out of a chat, even one who has left it or is only invited.
 
-    The ban takes effect at once, but the withdrawals may take several log entries. Each but the last returns
-    ``DoneInPart``, and the last posts the ban message.
+    Withdrawing the user's invitations may take several log entries. Each but the last returns ``DoneInPart``, and the
+    last removes the user.
     """
     chat_id = command.chat_id
     user_id = command.user_id
-    step_size = steps.items_per_step(state, steps.WITHDRAWAL_UNITS)
-    invitees = []
-    if state.rules_version >= commands.RULES_V7:
-        invitees = admission.invitees_of(state, chat_id, user_id, step_size + 1)  # one extra shows if more remain
+    if not admission.is_involved(state, chat_id, user_id):
+        return Unchanged(membership.as_of)
+    if not withdraw_invitations(state, user_id, only_chat=chat_id):
+        return commands.DoneInPart(0)
 
+    kind = "remove" if _is_member(state, chat_id, user_id) else "uninvite"
+    _shut_out(state, chat_id, user_id)
+    return post(state, progress, command, membership, new_id, kind=kind, text=str(user_id))
+
+
+def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
+    """Put a user out of a chat until the ban is lifted.
+
+    The ban takes effect at once, but withdrawing the user's invitations may take several log entries. Each but the last
+    returns ``DoneInPart``, and the last posts the ban message.
+    """
+    chat_id = command.chat_id
+    user_id = command.user_id
     if user_id <= 0:  # no user has such an id
         return Unchanged(membership.as_of)
-    if admission.is_banned(state, chat_id, user_id) and not invitees:
-        return Unchanged(membership.as_of)
 
-    if _is_member(state, chat_id, user_id):
-        removal = msgspec.structs.replace(command, kind="remove", txn_id="")
-        manage(state, progress, removal, new_id, membership)
-        # The removal has posted a message, so the ban message needs the next id and sequence number.
-        new_id = progress.next_id(new_id)
-        membership = Membership(user_exists=True, as_of=membership.as_of + 1, is_member=True)
-    if state.rules_version >= commands.RULES_V10 and not admission.is_banned(state, chat_id, user_id):
-        admission.withdraw_from_links(state, chat_id)
-    admission.ban(state, chat_id, user_id)
+    withdraws = state.rules_version >= commands.RULES_V7
+    if admission.is_banned(state, chat_id, user_id):
+        if not (withdraws and admission.sent_invitations(state, user_id, limit=1, only_chat=chat_id)):
+            return Unchanged(membership.as_of)
+    else:
+        was_member = _is_member(state, chat_id, user_id)
+        _shut_out(state, chat_id, user_id)
+        admission.ban(state, chat_id, user_id)
+        if was_member:
+            removal = msgspec.structs.replace(command, txn_id="")
+            post(state, progress, removal, membership, new_id, kind="remove", text=str(user_id))
+            # The ban message needs the next id and sequence number.
+            new_id = progress.next_id(new_id)
+            membership = Membership(user_exists=True, as_of=membership.as_of + 1, is_member=True)
 
-    owner = owner_of(state, chat_id)
-    for invitee in invitees[:step_size]:
-        admission.withdraw_invitation(state, chat_id, invitee, user_id, is_owner=invitee == owner)
-    if len(invitees) > step_size:
+    if withdraws and not withdraw_invitations(state, user_id, only_chat=chat_id):
         return commands.DoneInPart(0)
     return post(state, progress, command, membership, new_id, kind="ban", text=str(user_id))
+
+
+def _shut_out(state: State, chat_id: int, user_id: int) -> None:
+    """End the user's membership and admission, and take the chat out of all join links if it is private."""
+    if _is_member(state, chat_id, user_id):
+        _end_membership(state, chat_id, user_id)
+    admission.revoke(state, chat_id, user_id)
+    if state.rules_version >= commands.RULES_V10:
+        admission.withdraw_from_links(state, chat_id)
+
+
+def withdraw_invitations(state: State, inviter: int, only_chat: int = 0) -> bool:
+    """Withdraw as many of the invitations that a user has sent as one log entry allows. Return whether none remain.
+
+    An ``only_chat`` of 0 means all chats.
+    """
+    step_size = steps.items_per_step(state, steps.WITHDRAWAL_UNITS)
+    sent = admission.sent_invitations(state, inviter, step_size + 1, only_chat)  # one extra shows if more remain
+    owners = {chat_id: owner_of(state, chat_id) for chat_id in dict(sent)}
+    for chat_id, invitee in sent[:step_size]:
+        admission.withdraw_invitation(state, chat_id, invitee, inviter, is_owner=invitee == owners[chat_id])
+    return len(sent) <= step_size
 
 
 def _is_member(state: State, chat_id: int, user_id: int) -> bool:

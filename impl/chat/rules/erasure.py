@@ -57,11 +57,23 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
     if not user_exists(state, user_id):
         return Done()
 
+    is_put_out = command.actor != user_id and state.rules_version >= commands.RULES_V11
+    if is_put_out and not _put_out(state, user_id):
+        return commands.DoneInPart(0)
+
     is_finished = _remove_account(state, progress, user_id, command.proposed_id)
     if not is_finished:
         return commands.DoneInPart(0)
     progress.users -= 1
     return Done()
+
+
+def _put_out(state: State, user_id: int) -> bool:
+    """Do to links and invitations what a removal of the user from every chat would do. Return whether that is done."""
+    # Links come first, because a sent invitation may be all that involves the user in a chat.
+    involving = [chat_id for chat_id in admission.linked_chats(state) if admission.is_involved(state, chat_id, user_id)]
+    admission.withdraw_from_links(state, *involving)
+    return chats.withdraw_invitations(state, user_id)
 
 
 def _remove_account(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
@@ -130,7 +142,7 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
 
     connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
     update_user_version(connection)
-    accounts.end_sessions_except(state, user_id, 0)
+    accounts.revoke_all(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
     state.cache.users.pop(user_id, None)

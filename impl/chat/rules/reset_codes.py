@@ -1,6 +1,6 @@
-"""Stores password reset codes, and ends them when their issuer stops being an administrator.
+"""Stores password reset codes, and ends them when their issuer loses the administrator role or all other sessions.
 
-An administrator may have issued a code for every user, so a demotion changes none of them. It raises the issuer's
+An administrator may have issued a code for every user, so such an event changes none of them. It raises the issuer's
 *tenure*, a counter, and a code is valid only during the tenure in which it was issued. Codes from before ``RULES_V7``
 belong to ``UNKNOWN_ISSUER``, whose tenure ends with that of any administrator.
 
@@ -48,7 +48,7 @@ def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UN
     connection.execute("DELETE FROM reset_codes WHERE user_id = ?", (user_id,))  # a trigger deletes its issuer
     connection.execute("INSERT INTO reset_codes VALUES (?, ?, ?)", (user_id, secret, ends_ms))
 
-    # The tenure is a counter that a demotion of the issuer raises. The code is valid only while it stays the same.
+    # The tenure is a counter that ``end_for_issuer`` raises. The code is valid only while it stays the same.
     (tenure,) = connection.execute("SELECT tenure FROM tenures WHERE issuer = ?", (issuer,)).fetchone() or (0,)
     if issuer or tenure:  # a missing row means 0 for both
         connection.execute("INSERT INTO reset_code_issuers VALUES (?, ?, ?)", (user_id, issuer, tenure))
@@ -66,7 +66,7 @@ def end_all(state: State) -> None:
 
 
 def end_for_issuer(state: State, issuer: int) -> None:
-    """Invalidate the reset codes that a demoted administrator issued or may have issued.
+    """Invalidate the reset codes that an administrator issued or may have issued.
 
     Each code stores its issuer's *tenure*, a counter, so raising that counter invalidates all of them at once.
     """

@@ -9,7 +9,8 @@ The weights decide what an entry does, so changing one needs a new schema versio
 
 An interrupted job leaves a partial result. An account stays open, but has left some chats. A user's oldest texts, or a
 message's oldest edits, are erased. A chat is private and has lost some members, or all members and its newest messages.
-A user is banned without a ``ban`` message, and some of that user's invitations are still valid.
+A user is banned without a ``ban`` message, and some of that user's invitations are still valid. A user who is
+being removed is still a member, but some of that user's invitations are withdrawn.
 """
 
 from __future__ import annotations

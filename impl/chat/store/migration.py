@@ -247,6 +247,12 @@ FORMAT_12_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     "adopted_rules": ("CREATE TABLE adopted_rules (version INTEGER PRIMARY KEY) STRICT",),
 }
 
+FORMAT_13_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
+    # These two find the invitations that a user has sent to any chat. Earlier releases need those of format 6.
+    "sent_invitations": ("CREATE INDEX sent_invitations ON invitations (invited_by, chat_id, user_id)",),
+    "sent_replaced": ("CREATE INDEX sent_replaced ON replaced_invitations (invited_by, chat_id, user_id)",),
+}
+
 ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     3: FORMAT_3_SCHEMA,
     5: FORMAT_5_SCHEMA,
@@ -254,6 +260,7 @@ ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     9: FORMAT_9_SCHEMA,
     10: FORMAT_10_SCHEMA,
     12: FORMAT_12_SCHEMA,
+    13: FORMAT_13_SCHEMA,
 }
 """The additions of each format."""
 

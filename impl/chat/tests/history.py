@@ -66,7 +66,7 @@ class History:
         session_id = self.session_of(getattr(request, "actor", 0))
         return account_types.InSession(session_id, request) if session_id else request
 
-    def write(self, request, later_ms=0, step_limit=0, rules_version=chat.RULES_V10):
+    def write(self, request, later_ms=0, step_limit=0, rules_version=chat.RULES_V11):
         """Append a write, and return its specified reply."""
         write = self._translated(stamped(request, self._stamp(later_ms)))
         (reply,) = self._append(commands.encode_command(commands.with_step_limit(write, step_limit, rules_version)))

@@ -9,7 +9,7 @@ import pytest
 
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import DoneInPart, Rejected, encode_command, with_step_limit
-from telegraft.impl.chat.rules import erasure
+from telegraft.impl.chat.rules import admission, erasure
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.logical_state import RETENTION_MS
 from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
@@ -71,7 +71,7 @@ def run(machine: ChatStateMachine, command, limit: int = LIMIT) -> list[int]:
     machine.database.conn.set_progress_handler(count, 1)
     while isinstance(reply, DoneInPart):
         counts.append(0)
-        payload = encode_command(with_step_limit(command, limit, commands.RULES_V10))
+        payload = encode_command(with_step_limit(command, limit, commands.RULES_V11))
         entry = Entry(machine.applied_index + 1, machine.applied_term, payload)
         (reply,) = machine.apply([entry])
     machine.database.conn.set_progress_handler(None, 1)
@@ -84,6 +84,7 @@ PRIVATE = commands.MakePrivate(ANN, TEA, "private")
 
 JOBS = {
     "close an account": [commands.CloseAccount(ANN, ANN, "")],
+    "close another's account": [commands.CloseAccount(BOB, ANN, "")],
     "delete a chat": [commands.DeleteChat(ANN, TEA)],
     "delete a private chat": [PRIVATE, commands.DeleteChat(ANN, TEA)],
     "erase texts, twice": [commands.ForgetTexts(ANN, ANN, 0)] * 2,
@@ -172,14 +173,20 @@ def test_the_work_of_an_entry_does_not_grow_with_the_files(name):
         assert large.statistics().files <= 1
 
 
-def test_banning_the_sender_of_many_invitations_takes_steps():
+@pytest.mark.parametrize(
+    "putting_out",
+    [*(commands.Manage(ANN, TEA, "x", kind, BOB) for kind in ("ban", "remove")), commands.CloseAccount(ANN, BOB, "")],
+    ids=["ban", "removal", "closing"],
+)
+def test_putting_out_the_sender_of_many_invitations_takes_steps(putting_out):
     work = []
     for size in (SMALL, LARGE):
         with closing(loaded(SMALL)) as machine:
             for user in range(1000, 1000 + size):
                 for inviter in ([ANN], [BOB], [ANN, BOB], [BOB, ANN])[user % 4]:
                     run(machine, commands.Invite(inviter, TEA, f"i{user}", user))
-            work.append(max(run(machine, commands.Manage(ANN, TEA, "ban", "ban", BOB))))
+            work.append(max(run(machine, putting_out)))
+            assert not admission.sent_invitations(machine, BOB, limit=1)
     assert work[1] <= 1.1 * work[0]
 
 

@@ -62,7 +62,7 @@ class Sequential:
         self._time_ms += self._random.choice((0, 1, LOG_TIME_STEP_MS, LOG_TIME_STEP_MS))
         proposed_id = stamp(self._time_ms)
         if self._random.random() < 0.25:
-            write = commands.stamped(commands.with_step_limit(self._rare_write(), 3, commands.RULES_V10), proposed_id)
+            write = commands.stamped(commands.with_step_limit(self._rare_write(), 3, commands.RULES_V11), proposed_id)
             return commands.encode_command(write), self._apply(write)
 
         size = self._random.choice((1, 2, 3, 5, 8, 40))

@@ -222,7 +222,7 @@ def test_a_file_without_additions_of_later_formats_is_migrated(replica, missing)
         schema = connection.execute(select).fetchall()
         connection.execute("UPDATE follows SET applied_index = 0")
         connection.execute("DELETE FROM mentions")
-        for name, statements in additions[missing]:
+        for name, statements in reversed(additions[missing]):
             # A column cannot be taken back, and later additions depend on these tables.
             if name not in ("leavable", "invitations", "reset_codes"):
                 for kind, created in reversed(re.findall(r"CREATE (?:UNIQUE )?(\w+) (\w+)", " ".join(statements))):

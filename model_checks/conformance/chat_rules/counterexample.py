@@ -165,8 +165,8 @@ def _simplifications(step: Step) -> Iterator[Step]:
     if isinstance(step, steps.Write):
         if step.step_limit:
             yield step._replace(step_limit=0)
-        if step.rules_version != chat.RULES_V10:
-            yield step._replace(rules_version=chat.RULES_V10)
+        if step.rules_version != chat.RULES_V11:
+            yield step._replace(rules_version=chat.RULES_V11)
     if isinstance(step, steps.Query) and request_of(step.command) is not step.command:
         yield steps.Query(request_of(step.command))
 

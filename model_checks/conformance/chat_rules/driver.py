@@ -45,7 +45,7 @@ class Driver:
     def __init__(self, coverage: BranchCoverage, counts: Counter[str]) -> None:
         self.trace: list[Step] = []
         self.step_limit = 0
-        self.rules_version = chat.RULES_V10
+        self.rules_version = chat.RULES_V11
         self.draw_interruption: Callable[[], Event | None] = lambda: None
         """Returns the event that comes before the next write, if any."""
         self._is_in_trial = False

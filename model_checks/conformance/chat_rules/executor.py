@@ -286,7 +286,7 @@ def _compare_constants() -> None:
     expect("the narrow scopes", account_types.NARROW_SCOPES, impl.NARROW_SCOPES)
     expect("the notification levels", sorted(notifications.LEVELS), sorted(impl.NOTIFICATION_LEVELS))
     expect("the roles", chat.ROLES, impl.ROLES)
-    expect("the current rules version", chat.RULES_V10, impl.RULES_V10)
+    expect("the current rules version", chat.RULES_V11, impl.RULES_V11)
 
 
 def _is_from_implementation(error: Exception) -> bool:

@@ -6,7 +6,7 @@ from enum import Enum
 from typing import NamedTuple, TypeAlias
 
 from telegraft.spec import chat
-from telegraft.spec.chat import RULES_V10, user_views
+from telegraft.spec.chat import RULES_V11, user_views
 from telegraft.spec.chat.account_types import Command
 
 SHARING = (chat.Send, chat.SendAsBot, chat.SendAbout, user_views.MoveMarker)
@@ -18,7 +18,7 @@ class Write(NamedTuple):
 
     commands: tuple[Command, ...]
     step_limit: int = 0
-    rules_version: int = RULES_V10
+    rules_version: int = RULES_V11
 
 
 class Batch(NamedTuple):
@@ -131,7 +131,7 @@ def describe(step: Step) -> str:
             parts = [str(command) for command in step.commands]
             if step.step_limit:
                 parts.append(f"with step limit {step.step_limit}")
-            if step.rules_version != RULES_V10:
+            if step.rules_version != RULES_V11:
                 parts.append(f"under rules version {step.rules_version}")
             return ", ".join(parts)
         case _:

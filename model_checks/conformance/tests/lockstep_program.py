@@ -39,7 +39,7 @@ class BothSides:
 class ThreeUsers(BothSides):
     """Ann, Bob and Cid, and Ann's two chats. The others have joined the first, ``tea``."""
 
-    def __init__(self, rules_version=spec.RULES_V10) -> None:
+    def __init__(self, rules_version=spec.RULES_V11) -> None:
         super().__init__()
         self.lockstep.rules_version = rules_version
         for name in ("ann", "bob", "cid"):

@@ -59,7 +59,7 @@ def test_the_directories_omit_private_direct_and_deleted_chats_and_closed_accoun
 class Resets(ThreeUsers):
     """Ann is the administrator, and Bob has a password and a session."""
 
-    def __init__(self, rules_version=spec.RULES_V10) -> None:
+    def __init__(self, rules_version=spec.RULES_V11) -> None:
         super().__init__(rules_version)
         for user in (self.ann, self.bob):
             self.write(accounts.SetPassword(user, "", "old"))

@@ -46,7 +46,7 @@ class StateMachine:
         request = to_impl(command)
         if not commands.is_write(request):
             return to_spec(self.machine.query(request))
-        payload = commands.encode_command(commands.with_step_limit(request, 0, commands.RULES_V10))
+        payload = commands.encode_command(commands.with_step_limit(request, 0, commands.RULES_V11))
         (reply,) = self.machine.apply([Entry(self.machine.applied_index + 1, 1, payload)], commit=False)
         return to_spec(reply)
 

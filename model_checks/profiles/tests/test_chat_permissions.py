@@ -33,7 +33,7 @@ def counterexample(constants, name):
         ("RemovedStaysOut", "MakePrivate(1), Invite(1, 3), Remove(1, 3)"),
         ("InvitationCanBeAccepted", "Invite(1, 3), MakePrivate(1)"),
         ("InvitationIsListed", "Invite(1, 3)"),
-        ("ChatCanBeAdministered", "CloseAccount(1), Join(2)"),
+        ("ChatCanBeAdministered", "CloseOther(2, 1), Join(2)"),
     ],
 )
 def test_the_old_rules_violate_a_property(name, shortest):
@@ -109,6 +109,8 @@ ALLOWS_ALL_WRITES = sessions, "allows_write", lambda *_: True
     ("name", "bug", "steps"),
     [
         ("RemovedStaysOut", KEEPS_INVITATIONS, (*PRIVATE_WITH_TWO, *INVITER_BANNED)),
+        ("RemovedStaysOut", KEEPS_INVITATIONS, (*PRIVATE_WITH_TWO, ("Invite", 2, 3), ("Leave", 2), ("Remove", 1, 2))),
+        ("RemovedStaysOut", KEEPS_INVITATIONS, (*PRIVATE_WITH_TWO, ("Invite", 2, 3), ("CloseOther", 1, 2))),
         ("InvitationIsListed", KEEPS_INVITATIONS, (("Join", 2), *INVITER_BANNED)),
         ("InvitationCanBeAccepted", FORGETS_REPLACED, (*PRIVATE_WITH_TWO, ("Invite", 1, 3), *INVITER_BANNED)),
         ("RemovedStaysOut", FORGETS_LEAVING, (("Join", 3), *PRIVATE_WITH_TWO, ("Leave", 3), *INVITER_BANNED)),

@@ -16,8 +16,11 @@ or by ``join_links``, and a claim admits one. A retried registration still gets 
 
 *Reset codes.* An administrator can issue a code with which a user sets a new password without the old one or a session.
 A user has at most one. It ends after ``RESET_CODE_MS``, and when the password changes, so it works only once.
-It also ends, for good, when its issuer stops being an administrator. A code without a recorded issuer
-ends when any administrator does.
+It also ends, for good, when its issuer stops being an administrator. A code without a recorded issuer counts as issued
+by every administrator.
+
+*Revocation.* A stolen session may have issued reset codes and join links. So whatever ends all of a user's other
+sessions and tokens ends those too: a new password, however it is set, and ``EndOtherSessions``.
 
 *API tokens.* ``MakeToken`` opens a session with limited rights in one or all of the user's chats. Its scope is "read";
 "post", which also adds messages; "write", which has the user's rights in chats; or "webhook", which only sends texts to
@@ -31,15 +34,16 @@ It ends, for good, when its user stops being an administrator.
 *Closing an account* removes everything stored about the user: name, password, sessions, and the stored responses for
 creating a user of that name. The user leaves its chats, and those it owns get a new owner. Its messages remain, with an
 id that no longer belongs to a user. The name is never reused, because people would mistake the new user for the old one
-and old texts mention it; the service keeps a digest of the name for this purpose.
+and old texts mention it; the service keeps a digest of the name for this purpose. Closing one's own account is leaving.
+Closing another's *puts the user out*: it has the effect of a removal on the links and invitations of every chat.
 
 *Deletion.* A chat is deleted with all its messages, and users may erase everything they wrote.
 
 *Steps.* Deleting a chat, erasing a user's texts, closing an account and deleting a message with its edits can be any
 amount of work. The leader therefore gives such a command a *step limit*. A command that exceeds it does a part of the
 work and returns ``DoneInPart``, which is never stored for retries, and the caller repeats it. The first step of a chat
-deletion makes the chat private. A ban withdraws invitations in steps too. It is in force from the first step, so that
-the user cannot add to the work.
+deletion makes the chat private. Invitations are withdrawn in steps too. A ban is in force from the first step, so that
+the user cannot add to the work. A removal posts only one message, so it ends the membership in the last.
 
 *Retries.* These commands are idempotent and have no transaction ids: the secret identifies a repeated login, and the
 hash a repeated password change.
@@ -52,6 +56,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from telegraft.spec.chat import bots
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat.account_rules import administrators, join_links, push
 from telegraft.spec.chat.account_rules.erasure import (
@@ -66,6 +71,7 @@ from telegraft.spec.chat.account_rules.erasure import (
     erase_next_texts,
     erase_reactions,
     leave_chats,
+    put_out,
     remove_people,
     without_uploads,
     without_user,
@@ -325,6 +331,21 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
     if not chat.user_exists(state.chat, user_id):
         return state, Done()
 
+    if command.actor != user_id:
+        state, is_finished = put_out(state, user_id, limit)
+        if not is_finished:
+            return state, DoneInPart(0)
+
+    changed, reply = delete_account(state, command, limit)
+    for subject in state.chat.chats:
+        if chat.chat_of(changed.chat, subject.chat_id).members != subject.members:
+            changed = bots.without_ended_webhooks(changed, subject.chat_id, user_id)
+    return changed, reply
+
+
+def delete_account(state: State, command: CloseAccount, limit: int) -> tuple[State, Reply]:
+    """Take the next step of deleting an open account, which the actor may close."""
+    user_id = command.user_id
     state = without_uploads(state, user_id)
     for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_levels, delete_registrations):
         state, is_finished = phase(state, command, limit)

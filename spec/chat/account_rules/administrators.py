@@ -19,9 +19,9 @@ from telegraft.spec.chat.account_rules.sessions import (
     password_of,
     with_reset_code,
     without_claims,
+    without_issued,
 )
 from telegraft.spec.chat.account_types import (
-    UNKNOWN_ISSUER,
     AskForSessions,
     ClaimAdministration,
     Done,
@@ -93,12 +93,10 @@ def demote(state: State, user_id: int) -> State:
     if user_id not in state.administrators:
         return state
 
-    issuers = {user_id, UNKNOWN_ISSUER}  # a code without a recorded issuer may be this user's
-    codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
-    links = tuple(link for link in state.join_links if link.issuer != user_id)
+    state = without_issued(state, user_id)
     sessions = tuple(session for session in state.sessions if session.user_id != user_id or session.scope != "backup")
     administrators = state.administrators - {user_id}
-    return state._replace(administrators=administrators, reset_codes=codes, join_links=links, sessions=sessions)
+    return state._replace(administrators=administrators, sessions=sessions)
 
 
 def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:

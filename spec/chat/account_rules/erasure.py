@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_rules import join_links
 from telegraft.spec.chat.account_rules.sessions import remove_other_sessions
 from telegraft.spec.chat.account_types import CloseAccount, Done, DoneInPart, ForgetTexts, Reply, State
 from telegraft.spec.chat.file_types import FileRecord
@@ -57,6 +58,22 @@ def units_to_erase(message: Message, files: Sequence[FileRecord] = ()) -> int:
     mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
     attached = [file for file in files if file.message_id == message.message_id]
     return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions + len(attached)
+
+
+def put_out(state: State, user_id: int, limit: int) -> tuple[State, bool]:
+    """Do to links and invitations what a removal of the user from every chat would do.
+
+    Links are few, so only the withdrawals count toward ``limit``. Return the new state and whether all are done.
+    """
+    involving = [subject for subject in state.chat.chats if chat.is_involved(subject, user_id)]
+    for subject in involving:
+        state = join_links.without_private_chat(state, subject)
+
+    sent = [(subject.chat_id, invitee) for subject in involving for invitee in chat.invitees_of(subject, user_id)]
+    step, rest = split_step(sent, limit, WITHDRAWAL_UNITS)
+    for chat_id, invitee in step:
+        state = with_chat(state, chat.withdraw_invitation(chat.chat_of(state.chat, chat_id), invitee, user_id))
+    return state, not rest
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
@@ -249,7 +266,7 @@ def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Mess
 
 
 def excess_invitees(state: State, command: chat.Manage, limit: int) -> list[int]:
-    """Return the users whose invitations one step of a ban withdraws; none if the step can complete the ban."""
+    """Return the users whose invitations one step of a removal or a ban withdraws; none if it is the last step."""
     invitees = chat.invitees_of(chat.chat_of(state.chat, command.chat_id), command.user_id)
     step, rest = split_step(invitees, limit, WITHDRAWAL_UNITS)
     return step if rest else []

@@ -2,10 +2,10 @@
 
 A link lends its issuer's rights, and no more. It admits only to those of its chats of which the issuer is a member when
 it is used. It ends when it expires, when an administrator revokes it, and for good when the issuer stops being an
-administrator. An ended link is rejected exactly like one that never existed.
+administrator or loses all other sessions. An ended link is rejected exactly like one that never existed.
 
-A user who is removed or banned from a private chat may hold a link to it, and could return with a new account. A
-removal or a ban therefore takes that chat out of every link.
+A user who is put out of a private chat may hold a link to it, and could return with a new account. A removal, a ban or
+an administrator's closing of the account therefore takes that chat out of every link.
 
 Links expire by *clock time*: the latest stamp, without the offset of the latest correction. Unlike log time, it counts
 the days during which the cluster was switched off. A clock that jumps ahead thus ends links early, which is harmless.
@@ -106,7 +106,12 @@ def admit(state: State, link: JoinLinkRecord, user_id: int) -> State:
     return state._replace(chat=service, personal=state.personal._replace(markers=tuple(markers)), join_links=links)
 
 
-def without_chat(state: State, chat_id: int) -> State:
+def without_private_chat(state: State, subject: Chat) -> State:
+    """Take a chat out of every link, unless it is open, so that a new account could join it anyway."""
+    if subject.guests is None:
+        return state
+
+    chat_id = subject.chat_id
     links = [
         link._replace(chat_ids=tuple(other for other in link.chat_ids if other != chat_id)) for link in state.join_links
     ]

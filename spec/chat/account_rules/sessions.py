@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeAlias
+
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import user_views
 from telegraft.spec.chat.account_types import (
@@ -50,6 +53,9 @@ MAX_TOKENS = 50
 
 RESET_CODE_MS = 24 * 60 * 60 * 1000
 """The lifetime of a password reset code."""
+
+Revocation: TypeAlias = Callable[[State, int, int], State]
+"""A function such as ``revoke_all``."""
 
 
 def is_open(state: State, session: Session) -> bool:
@@ -194,9 +200,24 @@ def end_session(state: State, command: EndSession) -> tuple[State, Reply]:
     return remove_session(state, command.actor, command.session_id), Done()
 
 
+def revoke_all(state: State, user_id: int, session_id: int) -> State:
+    """End the user's sessions and API tokens except ``session_id``, and the codes and links that the user issued."""
+    if user_id in state.administrators:  # nobody else has any that are valid
+        state = without_issued(state, user_id)
+    return remove_other_sessions(state, user_id, session_id)
+
+
+def without_issued(state: State, administrator: int) -> State:
+    """End the reset codes and join links that an administrator issued."""
+    issuers = {administrator, UNKNOWN_ISSUER}  # a code without a recorded issuer may be this user's
+    codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
+    links = tuple(link for link in state.join_links if link.issuer != administrator)
+    return state._replace(reset_codes=codes, join_links=links)
+
+
 def end_other_sessions(state: State, command: EndOtherSessions, session_id: int) -> tuple[State, Reply]:
-    """End all of the actor's sessions and API tokens, except the one in use."""
-    return remove_other_sessions(state, command.actor, session_id), Done()
+    """Revoke all of the actor's secrets, except the session in use."""
+    return revoke_all(state, command.actor, session_id), Done()
 
 
 def find_session(state: State, command: FindSession) -> Sessions:
@@ -250,8 +271,10 @@ def with_password(state: State, user_id: int, password: str) -> State:
     return state._replace(passwords=(*others, Password(user_id, password)), reset_codes=codes)
 
 
-def set_password(state: State, command: SetPassword, session_id: int) -> tuple[State, Reply]:
-    """Change the actor's password, and end the actor's other sessions."""
+def set_password(
+    state: State, command: SetPassword, session_id: int, revoke: Revocation = revoke_all
+) -> tuple[State, Reply]:
+    """Change the actor's password, and revoke the actor's secrets, except the session in use."""
     current = password_of(state, command.actor)
     if current == command.password:  # a retry
         return state, Done()
@@ -259,18 +282,18 @@ def set_password(state: State, command: SetPassword, session_id: int) -> tuple[S
         return state, Rejected("password-changed", 0)
 
     state = with_password(state, command.actor, command.password)
-    return remove_other_sessions(state, command.actor, session_id), Done()
+    return revoke(state, command.actor, session_id), Done()
 
 
-def reset_password(state: State, command: ResetPassword) -> tuple[State, Reply]:
-    """Let an administrator set a user's password, and end all of that user's sessions."""
+def reset_password(state: State, command: ResetPassword, revoke: Revocation = revoke_all) -> tuple[State, Reply]:
+    """Let an administrator set a user's password, and revoke all of that user's secrets."""
     if not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
     if not chat.user_exists(state.chat, command.user_id):
         return state, Rejected("unknown-user", 0)
 
     state = with_password(state, command.user_id, command.password)
-    return remove_other_sessions(state, command.user_id, 0), Done()
+    return revoke(state, command.user_id, 0), Done()
 
 
 def find_reset_code(state: State, user_id: int, secret: str) -> ResetCode | None:
@@ -294,8 +317,8 @@ def without_claims(state: State) -> State:
     return state._replace(claim="", offered_claims=frozenset(), standby_claims=frozenset())
 
 
-def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:
-    """Set a user's password with a reset code, and end all of that user's sessions.
+def redeem_reset_code(state: State, command: RedeemResetCode, revoke: Revocation = revoke_all) -> tuple[State, Reply]:
+    """Set a user's password with a reset code, and revoke all of that user's secrets.
 
     Every failure gets the same rejection, so it does not reveal whether the user exists or has a code.
     """
@@ -311,4 +334,4 @@ def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Re
         return state, Rejected("wrong-reset-code", 0)
 
     state = with_password(state, user_id, command.password)
-    return remove_other_sessions(state, user_id, 0), Done()
+    return revoke(state, user_id, 0), Done()

@@ -17,7 +17,7 @@ from telegraft.spec import chat as spec
 from telegraft.spec.chat import without_accounts
 
 FIRST_RELEASE = ("create_user", "create_chat", "join", "leave", "send")
-LATER_RULES = (spec.RULES_V6, spec.RULES_V7, spec.RULES_V10)
+LATER_RULES = (spec.RULES_V6, spec.RULES_V7, spec.RULES_V10, spec.RULES_V11)
 
 
 def is_linearizable(operations: Sequence[Operation]) -> bool:
@@ -25,6 +25,7 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
     ops = [op for op in operations if op.ret is not None or isinstance(plain_command(*op.input), spec.Write)]
     commands = [plain_command(*op.input) for op in ops]
     opened = min((op.call for op in operations if op.input[1].get("open_directory")), default=None)
+    newest = spec.RULES_V11 if opened is None else spec.RULES_V10
     must = sum(1 << i for i, op in enumerate(ops) if op.ret is not None)
     before = [sum(1 << j for j, other in enumerate(ops) if other.ret is not None and other.ret < op.call) for op in ops]
     ids = (0, *sorted(_ids(operations)))
@@ -49,7 +50,7 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
                 stamps += tuple(stamp - 1 for stamp in stamps if stamp)
             is_new = op.input[0] == "decline" or op.input[1].get("kind") in ("ban", "unban")
             oldest = max(rules, spec.RULES_V6 if is_new else 0)
-            rules_versions = [oldest, *(version for version in LATER_RULES if version > oldest)]
+            rules_versions = [oldest, *(version for version in LATER_RULES if oldest < version <= newest)]
             outcomes = set()
             for stamp, rules_version in product(stamps, rules_versions):
                 command = commands[i]

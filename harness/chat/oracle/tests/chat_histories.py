@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from linearizability import UNKNOWN, Operation, Outcome
-from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, FIRST_WRITES, name_of
+from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, FIRST_WRITES, RULES_VERSIONS, name_of
 from telegraft.harness.chat.oracle.history_records import REQUESTS, reply_record
 from telegraft.harness.chat.oracle.tests.falsifications import falsifications
 from telegraft.harness.chat.oracle.tests.plain_records import plain_record, plain_reply
@@ -55,7 +55,7 @@ class Mix:
     manage: tuple[str, ...] = ("remove", "uninvite", *spec.ROLES)
     last_reads: bool = True
     hides_lengths: bool = False  # from the start; otherwise the first release answers until it lacks a command
-    rules: int = spec.RULES_V10  # after the first release
+    rules: int = spec.RULES_V11  # after the first release
     upgrade: float = 0.0  # the chance that newer rules begin at a command
 
 
@@ -199,7 +199,7 @@ class Simulator:
             stamp = (max(1, 1000 + now // NS_PER_MS + jitter_ms)) << spec.TIME_SHIFT
             command = command._replace(proposed_id=stamp)
         if self.mix.upgrade and self.random.random() < self.mix.upgrade:
-            self.rules = {0: spec.RULES_V6, spec.RULES_V6: spec.RULES_V7}.get(self.rules, spec.RULES_V10)
+            self.rules = next((newer for newer in RULES_VERSIONS if newer > self.rules), self.rules)
         if isinstance(command, spec.Decline) or getattr(command, "kind", "") in ("ban", "unban"):
             self.rules = max(self.rules, spec.RULES_V6)  # an older cluster does not accept it
 

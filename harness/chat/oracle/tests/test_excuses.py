@@ -8,7 +8,7 @@ import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome
 from telegraft.harness.chat.oracle import excuses
-from telegraft.harness.chat.oracle.commands import MANAGE
+from telegraft.harness.chat.oracle.commands import MANAGE, RULES_VERSIONS
 from telegraft.harness.chat.oracle.decision import refute_relaxed
 from telegraft.harness.chat.oracle.evidence import Evidence
 from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, Decoder, reply_record
@@ -20,7 +20,7 @@ from telegraft.spec import chat as spec
 from telegraft.spec.chat import without_accounts
 
 # Markers in a script: the release that answers from there on, or the opening of the directory.
-FIRST, V0, V6, V7, OPEN = "0.1.0", 0, spec.RULES_V6, spec.RULES_V7, "open"
+FIRST, V0, V6, V7, V10, V11, OPEN = "0.1.0", *RULES_VERSIONS, "open"
 
 ANN, BEN, CY, TEA = 1, 2, 3, 4
 OPENING = (
@@ -40,6 +40,7 @@ INVITE = spec.Invite(BEN, TEA, "", CY)
 UNINVITE = spec.Manage(ANN, TEA, "", "uninvite", CY)
 REMOVE = spec.Manage(ANN, TEA, "", "remove", CY)
 BAN = spec.Manage(ANN, TEA, "", "ban", BEN)
+PUT_OUT = spec.Manage(ANN, TEA, "", "remove", BEN)
 JOIN = spec.Join(CY, TEA, "")
 FIND = spec.FindUser("ann")
 LIST = spec.ListChats(ANN)
@@ -50,7 +51,7 @@ def played(*script, opening=True):
     release = V7
     operations = []
     for item in (*OPENING, *script):
-        if item in (FIRST, V0, V6, V7):
+        if item in (FIRST, *RULES_VERSIONS):
             release = item
             continue
 
@@ -124,6 +125,23 @@ def test_a_reply_of_the_last_release_is_named_unless_the_opening_has_todays_rule
     old = played(OPEN, *commands)
     assert excused(old) == excused(old, fast=False) == [f"{excuse} ({old[-1].input[0]} #{old[-1].index})"]
     assert_invalid(played(OPEN, *commands, opening=spec.RULES_V10))
+
+
+@pytest.mark.parametrize("departure", [[], [spec.Leave(BEN, TEA, "")]])
+def test_a_removal_is_judged_by_the_rules_that_the_opening_declares(departure):
+    commands = [OPEN, CLOSE, INVITE, *departure, PUT_OUT, JOIN]
+    for opening, right, wrong in ((True, V7, V11), (V10, V10, V11), (V11, V11, V10)):
+        assert excused(played(right, *commands, opening=opening)) == []
+        assert_invalid(played(wrong, *commands, opening=opening))
+
+
+def test_an_invitation_that_outlives_a_removal_is_named_until_an_upgrade_has_shown():
+    old = played(V10, CLOSE, INVITE, PUT_OUT, JOIN)
+    assert excused(old) == excused(old, fast=False) == [f"{excuses.OLD_REMOVAL} (join #9)"]
+    assert excused(played(V11, CLOSE, INVITE, PUT_OUT, JOIN)) == []
+
+    again = [INVITE._replace(actor=ANN, user_id=BEN), spec.Join(BEN, TEA, ""), INVITE, PUT_OUT, JOIN]
+    assert_invalid(played(V11, CLOSE, INVITE, PUT_OUT, JOIN, V10, *again))
 
 
 @pytest.mark.parametrize("newer", [REACT, BAN, spec.Decline(CY, TEA, "")])
@@ -235,9 +253,11 @@ def test_a_violation_after_many_invitations_is_found_without_trying_each_upgrade
 def test_the_relaxation_refutes_no_correct_history():
     old = [PEEK, DELETE, PROMOTE, CLOSE, INVITE, INVITE._replace(actor=ANN), UNINVITE, REMOVE, JOIN]
     new = [*old, BAN, BAN, spec.Decline(CY, TEA, ""), spec.Leave(CY, TEA, "")]
+    newest = [INVITE, INVITE._replace(user_id=100), PUT_OUT, JOIN, UNINVITE, spec.Leave(BEN, TEA, "")]
     for seed in range(150):
         rng = random.Random(seed)
-        history = played(V0, *rng.choices(old, k=4), V6, *rng.choices(new, k=5), V7, *rng.choices(new, k=5))
+        script = [V0, *rng.choices(old, k=4), V6, *rng.choices(new, k=5), V7, *rng.choices(new, k=5)]
+        history = played(*script, rng.choice([V10, V11]), *rng.choices(newest, k=5))
         history = [replace(op, call=max(0, op.call - rng.randrange(40))) for op in history]
         history.sort(key=lambda op: op.call)
         assert refute_relaxed(Evidence(history, lambda: None)) is None, seed

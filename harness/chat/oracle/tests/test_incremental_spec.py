@@ -74,7 +74,7 @@ def assert_same_replies(made):
         else:
             scope = spec.scope_of(command)
             stored = service.stored_responses(scope) if uses[scope] > 1 else None
-            effect = service.write(command, stamp, spec.RULES_V10, stored)
+            effect = service.write(command, stamp, spec.RULES_V11, stored)
             service, _ = service.after(effect)
             told = effect.reply
         assert (type(told), told) == (type(reply), reply), command

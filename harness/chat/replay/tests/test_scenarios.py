@@ -17,7 +17,7 @@ from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
 from telegraft.impl.api.slack import messages as slack_messages
 from telegraft.impl.chat.commands import Done, RevokeJoinLink
-from telegraft.impl.chat.rules import accounts, admission, chats, reset_codes
+from telegraft.impl.chat.rules import accounts, admission, chats, erasure, reset_codes
 from telegraft.impl.chat.rules.dispatch import HANDLERS
 from telegraft.impl.chat.store.derived_tables import mentions, reactions
 from telegraft.model_checks.mutants import injected
@@ -121,6 +121,8 @@ def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, 
     names = [name for name in SCENARIOS if name not in ("files", "uploads", "notifications", "links")]
     if bug == "ignored-ban":
         names = ["admission"]  # others ban too
+    if bug == "kept-after-erasure":
+        names = ["messages"]  # the others' chats would change the same search
     with injected(BUGS[bug]):
         record(tmp_path, partial(play_scenarios, names=names))
     result = checked(tmp_path)
@@ -158,7 +160,8 @@ def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
     ("module", "rule", "wrong_result", "explanation"),
     [
         (accounts, "_permits_write", True, "out-of-scope"),
-        (admission, "invitees_of", [], "invitations"),
+        (admission, "sent_invitations", [], "invitations"),
+        (erasure, "_put_out", True, "invitations"),
         (chats, "_may_moderate", True, "not-allowed"),
         (reset_codes, "end_for_issuer", None, "wrong-reset-code"),
     ],
@@ -166,7 +169,7 @@ def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
 def test_right_that_is_too_wide_or_outlives_its_grantor_is_invalid(
     tmp_path, monkeypatch, module, rule, wrong_result, explanation
 ):
-    monkeypatch.setattr(module, rule, lambda *_: wrong_result)
+    monkeypatch.setattr(module, rule, lambda *_, **__: wrong_result)
     record(tmp_path, play_scenarios, needs_login=True)
     result = checked(tmp_path)
     assert result.verdict == "invalid"

@@ -56,7 +56,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
     scope: str = ""  # one of NARROW_SCOPES; empty: ``may_write`` decides
 
 
-@declare(2, replies.Done, internal=True, access=Access.ANYONE, rules=(10,))
+@declare(2, replies.Done, internal=True, access=Access.ANYONE, rules=(10, 11))
 class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
     """Mark a session as recently used, so that it does not expire while it sends only queries.
 
@@ -76,7 +76,7 @@ class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
     proposed_id: int = 0
 
 
-@declare(2, replies.Done, Route("PUT /v1/users/me/password"), access=Access.USER)
+@declare(2, replies.Done, Route("PUT /v1/users/me/password"), access=Access.USER, rules=(11,))
 class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     """Change the calling user's password and end that user's other login sessions."""
 
@@ -86,7 +86,7 @@ class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     proposed_id: int = 0
 
 
-@declare(2, replies.Done, Route("PUT /v1/users/{user_id}/password"), access=Access.SESSION)
+@declare(2, replies.Done, Route("PUT /v1/users/{user_id}/password"), access=Access.SESSION, rules=(11,))
 class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
     """Set a user's password and end all of that user's sessions. Administrators only."""
 
@@ -106,7 +106,7 @@ class IssueResetCode(msgspec.Struct, frozen=True, array_like=True, tag=80):
     proposed_id: int = 0
 
 
-@declare(6, replies.Done, Route("POST /v1/password-resets"), access=Access.ANYONE, rules=())
+@declare(6, replies.Done, Route("POST /v1/password-resets"), access=Access.ANYONE, rules=(11,))
 class RedeemResetCode(msgspec.Struct, frozen=True, array_like=True, tag=81):
     """Set a user's password with a reset code, and end all of that user's sessions."""
 
@@ -116,7 +116,7 @@ class RedeemResetCode(msgspec.Struct, frozen=True, array_like=True, tag=81):
     proposed_id: int = 0
 
 
-@declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"), access=Access.USER, rules=(5, 7))
+@declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"), access=Access.USER, rules=(5, 7, 11))
 class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
     """Close a user account. Users may close their own; administrators may close any."""
 
@@ -162,7 +162,7 @@ class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
     proposed_id: int = 0
 
 
-@declare(2, replies.Done, Route("DELETE /v1/sessions"), access=Access.USER)
+@declare(2, replies.Done, Route("DELETE /v1/sessions"), access=Access.USER, rules=(11,))
 class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
     """End all of the calling user's login sessions except the session that sends this command."""
 

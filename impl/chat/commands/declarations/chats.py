@@ -214,7 +214,7 @@ MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
     tokens=True,
     appends=dict.fromkeys(MANAGE, Text.USER_ID),
     rules=(6,),
-    rules_by_kind={"remove": (6, 10), "ban": (6, 7, 10), "unban": (6,)},
+    rules_by_kind={"remove": (6, 10, 11), "ban": (6, 7, 10), "unban": (6,)},
 )
 class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
     """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A member removed from a

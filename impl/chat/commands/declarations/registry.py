@@ -16,7 +16,7 @@ SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
 pending invitations, muting and password reset codes, version 7 offered claims, clock corrections, narrow token
 scopes and the rules of ``RULES_V7``, version 8 files, bots, notification levels, push subscriptions and join links,
-version 9 backup tokens, and version 10 the rules of ``RULES_V10``.
+version 9 backup tokens, version 10 the rules of ``RULES_V10``, and version 11 those of ``RULES_V11``.
 """
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
@@ -36,7 +36,11 @@ RULES_V10: Final = formats.CHAT_VERSIONS[12].commands
 """The schema version since which registration closes by default, and leaving a chat ends the user's webhooks for it and
 the right to rejoin it."""
 
-RULES_VERSIONS: Final = (STEPS_SINCE, RULES_V6, RULES_V7, RULES_V10)
+RULES_V11: Final = formats.CHAT_VERSIONS[13].commands
+"""The schema version since which reset codes and join links end with their issuer's sessions, and a removal or an
+administrator's closing of an account has a ban's effect on links and invitations."""
+
+RULES_VERSIONS: Final = (STEPS_SINCE, RULES_V6, RULES_V7, RULES_V10, RULES_V11)
 """The schema versions that changed what existing writes do."""
 
 MessageKind: TypeAlias = (

@@ -603,7 +603,7 @@ def deleting_in_steps(driver: Driver) -> None:
 def erasing_in_steps(driver: Driver) -> None:
     """Delete a message with three edits, and erase a user's texts and reactions, under each version of the rules."""
     ann, bob = driver.create_users("ann", "bob")
-    for rules_version in (0, chat.RULES_V6, chat.RULES_V10):
+    for rules_version in (0, chat.RULES_V6, chat.RULES_V11):
         driver.rules_version = rules_version
         chat_id = driver.create_chat(bob, ann)
         kept = driver.send(ann, chat_id, "@bob")

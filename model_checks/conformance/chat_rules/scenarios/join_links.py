@@ -109,7 +109,7 @@ def ended_links(driver: Driver) -> None:
         as_issuer(account.CloseAccount(issuer, issuer, PASSWORD)),
         as_issuer(account.SetPassword(issuer, PASSWORD, "other hash")),  # which ends no link
     ]
-    for rules_version, ending in product((0, chat.RULES_V10), endings):
+    for rules_version, ending in product((0, chat.RULES_V11), endings):
         driver.rules_version = rules_version
         with driver.trial():
             for command in (ending, promotion, creation):  # the last is a late retry

@@ -42,7 +42,7 @@ def addressed_texts(driver: Driver) -> None:
     """Put each text into each kind of message, and then move a marker past them. One user has a broadcast's name."""
     driver.rules_version = chat.RULES_V7  # the last under which an account could have the name of a broadcast
     users = driver.register("ann", "bob", "here")
-    driver.rules_version = chat.RULES_V10
+    driver.rules_version = chat.RULES_V11
     ann, bob, _ = users
     chat_id = driver.create_chat(*users)
     driver.create_chat(*users)

@@ -72,7 +72,7 @@ def ended_sessions(driver: Driver) -> None:
         account.RedeemResetCode("ann", "code", "other hash"),
         InSession(laptop, account.CloseAccount(ann, ann, PASSWORD)),
     ]
-    for rules_version, ending in product((0, chat.RULES_V10), endings):
+    for rules_version, ending in product((0, chat.RULES_V11), endings):
         driver.rules_version = rules_version
         with driver.trial():
             driver.do(ending)

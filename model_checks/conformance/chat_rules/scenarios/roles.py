@@ -158,7 +158,7 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) ->
     written = {USERS[0]: _write_and_react(driver, USERS[0], chat_id)}
     for action in path:
         if action.name == "Upgrade":
-            driver.rules_version = chat.RULES_V10
+            driver.rules_version = chat.RULES_V11
             continue
         reply = driver.do(permissions.command_of(action, chat_id, driver.unique()))
         if action.name == "Join" and isinstance(reply, chat.Posted):

@@ -177,7 +177,7 @@ def succession(driver: Driver) -> None:
 
     values = {"actor": [ann, bob], "chat_id": chats, "seq": [seq]}
     kinds = [user_views.ListRoles, chat.SendAbout, chat.BeginUpload, chat.SendFiles, account.DeleteChat]
-    for rules_version, step_limit in product((0, chat.RULES_V6, chat.RULES_V7, chat.RULES_V10), (0, 1)):
+    for rules_version, step_limit in product((0, chat.RULES_V6, chat.RULES_V7, chat.RULES_V10, chat.RULES_V11), (0, 1)):
         driver.rules_version = rules_version
         driver.step_limit = step_limit
         driver.try_each(all_requests(driver, values, kinds))
@@ -202,7 +202,7 @@ def rules_versions(driver: Driver) -> None:
         "SendAbout.kind": ["delete"],
     }
     kinds = [chat.Invite, chat.Manage, chat.SendAbout, account.DeleteChat, account.ForgetTexts, account.IssueResetCode]
-    for rules_version in (0, chat.RULES_V6, chat.RULES_V7, chat.RULES_V10):
+    for rules_version in (0, chat.RULES_V6, chat.RULES_V7, chat.RULES_V10, chat.RULES_V11):
         driver.rules_version = rules_version
         driver.try_each(all_requests(driver, values, kinds))
         driver.do(InSession(UNKNOWN_ID, chat.Leave(member, chat_id, driver.unique())))

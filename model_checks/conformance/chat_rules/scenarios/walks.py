@@ -100,8 +100,9 @@ class _Walk:
             lambda: driver.take(self._random.choice(EVENTS)): 6,
             lambda: driver.take(Event.SNAPSHOT): 0.2,
         }
-        current = chat.RULES_V10
-        upgrades = ([current], [chat.RULES_V7, current], [0, current], [0, chat.RULES_V6, chat.RULES_V7, current])
+        current = chat.RULES_V11
+        earlier = [0, chat.RULES_V6, chat.RULES_V7, chat.RULES_V10]
+        upgrades = ([current], [*earlier[2:], current], [0, current], [*earlier, current])
         versions = self._random.choice(upgrades)
         for number, move in enumerate(self._random.choices(list(moves), list(moves.values()), k=LENGTH)):
             driver.rules_version = versions[number * len(versions) // LENGTH]
