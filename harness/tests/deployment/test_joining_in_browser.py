@@ -90,6 +90,39 @@ def test_a_user_of_a_former_development_cluster_claims_it_in_the_settings(browse
     assert ann.errors == []
 
 
+def test_forms_that_end_all_sessions_say_that_codes_and_links_end_too(browser, tmp_path):
+    warning = "Any reset codes and join links that you issued stop working."
+    with single_node(tmp_path, trust_user_header=True) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        bob = User(browser, node.url, "bob", "desk")
+        bob.register()
+        ann.register()
+        for user in (ann, bob):
+            user_id = node.call(user.token(), "GET", "/users/me")["user_id"]
+            node.call(ann.token(), "PUT", f"/administrators/{user_id}")
+        node.call(ann.token(), "POST", "/tokens", label="bot")
+
+        ann.open_settings("Administration")
+        ann.press("Reset password")
+        ann.sees("The reset codes and join links that it issued then stop working too.")
+        inspect(ann, "reset_password")
+        ann.press("Cancel")
+        ann.open_settings("Password")
+        ann.sees(warning)
+        inspect(ann, "change_password")
+        ann.open_settings("Sessions")
+        ann.press("End all other sessions")
+        ann.sees(warning)
+        inspect(ann, "end_other_sessions")
+
+        cat = User(browser, node.url, "cat", "desk")
+        cat.page.goto(node.url)
+        cat.press("Forgot your password?")
+        cat.sees(warning)
+        inspect(cat, "redeem_code")
+    assert ann.errors + bob.errors + cat.errors == []
+
+
 def invite_outsider(ann, bob):
     ann.create_chat("incident", is_private=True)
     ann.send(f"@nobody @{'long' * 20} the password is tea, @bob.")
@@ -216,6 +249,7 @@ def consider_removal(ann):
     for action in ("Remove", "Ban"):
         ann.page.click(f"button[aria-label^={action}][aria-label*=Bob]")
         ann.sees("Existing join links will no longer lead to this chat.")
+        ann.sees("Any pending invitations that they sent end.")
         inspect(ann, action.lower())
         ann.press("Cancel")
 

@@ -123,7 +123,7 @@ export function loginPage(cluster, onLogin, farewell) {
       await cluster.request("POST", "/v1/password-resets", { body: { ...entered, code: code.read() }, task });
     }
 
-    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens and webhooks.");
+    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens and webhooks. Any reset codes and join links that you issued stop working.");
     return actionForm({ action: "Set password", ...loginSteps(username, password, reset), cancel: () => show(loginForm()) }, ...heading("Reset your password"), note, username, code, ...password.elements);
   }
 

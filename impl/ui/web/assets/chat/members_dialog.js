@@ -11,6 +11,7 @@ import { shareLink } from "./share_link.js";
 import { listChange } from "./user_lists.js";
 
 const WEBHOOKS_END = "Any webhooks that they created for this chat end for good.";
+const INVITATIONS_END = "Any pending invitations that they sent end.";
 const LINKS_END = "Existing join links will no longer lead to this chat.";
 const PAGE = 100;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
@@ -140,12 +141,12 @@ class MembersDialog {
 
   remove(id, name) {
     const wayBack = this.chat.item.private ? `They will need a new invitation to return. ${LINKS_END}` : "The chat is open, so they can join again. A ban would keep them out.";
-    const note = `${wayBack} ${WEBHOOKS_END}`;
+    const note = `${wayBack} ${INVITATIONS_END} ${WEBHOOKS_END}`;
     return this.reloadAfter(confirmAction(`Remove ${name} from ${this.name}?`, { note, action: "Remove", ...listChange(this.chat, "DELETE", "members", id) }));
   }
 
   banButton(id, name, done) {
-    const effects = ["They lose access, and can neither join nor be invited until the ban is lifted.", this.chat.item.private && LINKS_END, WEBHOOKS_END];
+    const effects = ["They lose access, and can neither join nor be invited until the ban is lifted.", this.chat.item.private && LINKS_END, INVITATIONS_END, WEBHOOKS_END];
     const note = effects.filter(Boolean).join(" ");
     const options = { note, action: "Ban", ...listChange(this.chat, "PUT", "bans", id), done };
     const ask = () => this.reloadAfter(confirmAction(`Ban ${name} from ${this.name}?`, options));

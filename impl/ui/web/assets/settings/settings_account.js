@@ -54,7 +54,7 @@ export async function passwordPage({ cluster, me, reload }) {
   const isDone = () => hasPassword(cluster, me.username, body.new);
   const done = () => reload("Your password is changed.");
   const username = h("input", { autocomplete: "username", value: me.username, hidden: true }); // for password managers
-  const note = h("p", { className: "note" }, "Changing it ends your other sessions and revokes your API tokens and webhooks.");
+  const note = h("p", { className: "note" }, "Changing it ends your other sessions and revokes your API tokens and webhooks. Any reset codes and join links that you issued stop working.");
   return [actionForm({ action: "Change password", doubt: "Your new password may be in force.", submit, isDone, done }, h("h3", null, "Password"), note, username, current, ...chosen.elements)];
 }
 

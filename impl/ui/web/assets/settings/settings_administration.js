@@ -132,7 +132,8 @@ function accountRow({ chats, cluster, me, reload }, { user_id, username, name },
       const note = `Pass it to ${username} privately, to enter under “Forgot your password?” on the login page. It works once. Expires: ${formatDay(expiry)}, ${formatTime(expiry)}.`;
       showSecret(`Reset code for ${username}`, { name: "Reset code", secret: code, note });
     };
-    const note = h("p", { className: "note" }, "You get a one-time code. Anyone with it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.");
+    const effect = "You get a one-time code. Anyone with it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.";
+    const note = h("p", { className: "note" }, effect, hasRole && " The reset codes and join links that it issued then stop working too.");
     const doubt = "A code may have been created, which nobody has seen. It would replace any earlier one, so create another if one is needed.";
     return formDialog(`Reset the password of ${username}?`, { action: "Create code", doubt, submit }, note);
   }
@@ -154,7 +155,7 @@ function accountRow({ chats, cluster, me, reload }, { user_id, username, name },
     }
 
     const isDone = async () => !(await cluster.request("GET", `/v1/users?username=${username}`)).items.length;
-    const note = "The account is logged out and leaves all chats, and its username cannot be used again. This cannot be undone.";
+    const note = "The account is logged out and leaves all chats, and its username cannot be used again. The invitations that it sent end, and existing join links will no longer lead to its private chats. This cannot be undone.";
     const options = { note, action: "Close account", submit, isDone, done };
     const isClosed = await confirmAction(`Close the account ${username}?`, options, field("Also delete all its messages", deletesMessages), revocation.element);
     await reload(isClosed ? `The account ${username} is closed.` : ""); // also after a failure, since some steps may be done

@@ -62,7 +62,7 @@ function linkRow({ chats, cluster, reload }, link) {
 /** Return a choice to revoke all join links, which ``apply`` executes. It appears unless there are known to be none. */
 export function revocationOffer(cluster) {
   const revokes = h("input", { type: "checkbox" });
-  const note = h("p", { className: "note" }, "Anyone who has kept a join link can create a new account, and return to the link's chats.");
+  const note = h("p", { className: "note" }, "Anyone who has kept a join link can still create a new account, which reads the open chats and the link's remaining ones.");
   const element = h("div", { hidden: true }, field("Also revoke all join links", revokes), note);
   listLinks(cluster).then((links) => (element.hidden = !links.length), () => (element.hidden = false));
 

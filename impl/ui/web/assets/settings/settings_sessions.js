@@ -62,7 +62,7 @@ export async function sessionsPage({ cluster, reload }) {
     const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", session.session_id, "The session has ended.");
     return row(label, [lastUse(session)], h("button", { className: "plain danger", onclick }, "End"));
   });
-  const consequence = "You are logged out everywhere else, and all your API tokens and webhooks are revoked.";
+  const consequence = "You are logged out everywhere else, and all your API tokens and webhooks are revoked. Any reset codes and join links that you issued stop working.";
   const endOthers = () => end("End all other sessions?", consequence, "End sessions", null, "Your other sessions have ended.");
   return [
     h("h3", null, "Sessions"),
