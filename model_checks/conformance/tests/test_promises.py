@@ -19,7 +19,7 @@ from telegraft.model_checks.mutants import Bug, injected, wrap
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types as account
 from telegraft.spec.chat import notifications, service, user_views
-from telegraft.spec.chat.account_rules import administrators, join_links, push
+from telegraft.spec.chat.account_rules import administrators, join_links, push, sessions
 
 pytestmark = pytest.mark.long
 
@@ -101,8 +101,16 @@ class Observer:
                 self.ends_ms[reply.link_id] = self.now_ms + request.lasts_ms
             case account.RevokeJoinLink():
                 self.ends_ms[request.link_id] = 0
-            case account.SetAdministrator(is_one=False):
-                self.ends_ms |= {link_id: 0 for link_id, link in self.links.items() if link.actor == request.user_id}
+            case account.SetAdministrator(is_one=False) | account.ResetPassword():
+                self.end_links_of(request.user_id)
+            case account.EndOtherSessions():
+                self.end_links_of(request.actor)
+            case chat.Manage(kind="remove") if isinstance(reply, chat.Posted) and request.chat_id == self.chats[0]:
+                for link_id, link in self.links.items():
+                    self.links[link_id] = link._replace(chat_ids=tuple({*link.chat_ids} - {request.chat_id}))
+
+    def end_links_of(self, issuer):
+        self.ends_ms |= {link_id: 0 for link_id, link in self.links.items() if link.actor == issuer}
 
     def is_open(self, session_id):
         return bool(self.do(account.FindSession(session_id)).items)
@@ -260,6 +268,7 @@ def all_named_chats(_, state, link):
         (ended_link_registers_nobody, join_links, "unexpired", lambda _, state: state.join_links),
         (ended_link_registers_nobody, join_links, "revoke", lambda _, state, command: (state, account.Done())),
         (ended_link_registers_nobody, administrators, "demote", with_links_kept),
+        (ended_link_registers_nobody, sessions, "without_issued", lambda _, state, user: state),
         (link_admits_only_to_its_chats, join_links, "chats_of", all_named_chats),
         (no_subscription_outlives_its_session, push, "without_ended", lambda _, state: state),
         (higher_level_never_notifies_less, notifications, "unread_messages", lambda unread, *about: unread(*about)[1:]),

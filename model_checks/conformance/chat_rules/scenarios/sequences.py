@@ -137,6 +137,7 @@ def stale_results(driver: Driver) -> None:
     """Have two users read a timeline and the users, so that these are cached, before and after each kind of change."""
     ann, bob, cat = driver.register("ann", "bob", "cat")
     sessions = {user: driver.log_in(user) for user in (ann, bob, cat)}
+    driver.do(account.UseSession(sessions[ann]))  # adopts the newest rules, which would later clear the cached users
     chat_id = driver.create_chat(ann, bob)
     seq = driver.send(ann, chat_id)
     changes: list[Any] = [

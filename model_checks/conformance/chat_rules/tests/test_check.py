@@ -266,7 +266,7 @@ def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
         (push_rules.drop, "AND endpoint", "OR endpoint", push.commands_of_the_sender),
         (link_rules._unexpired, "ends_ms > ?", "ends_ms >= ?", boundaries.link_expiry),
         (link_rules.use, "chats.settle_succession(state, chat.chat_id)", "pass", join_links.changed_chats),
-        (accounts.demote, "join_links WHERE issuer", "join_links WHERE link_id", join_links.ended_links),
+        (accounts._end_issued, "join_links WHERE issuer", "join_links WHERE link_id", join_links.ended_links),
         (accounts.demote, "? AND +session_id", "? OR +session_id", grants.backup_tokens),
     ],
 )
