@@ -126,7 +126,7 @@ class Limits:
 
     startup_check_bytes: int = 16 * 1024 * 1024
     """The largest database that a starting node compares, and half the longest log since the snapshot: seconds of work.
-    The bytes of files do not count."""
+    The bytes of files do not count. A sole voter compares a larger one while it serves. 0 turns both checks off."""
     max_compared_file_bytes: int = 4 * 1024 * 1024
     """With more bytes in files, periodic comparisons are abridged, and verify only a sample of them each time."""
     log_time_check_s: float = 600.0

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, cast
 import msgspec
 import structlog
 
-from telegraft.impl.chat.node.startup_check import differences
+from telegraft.impl.chat.node.startup_check import Deferred, differences
 from telegraft.impl.chat.node.write_times import time_of_copy
 from telegraft.impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, position_of, replayed, retire
 from telegraft.impl.chat.state_machine import ChatStateMachine
@@ -146,6 +146,7 @@ def open_chat_directory(
 
     find_databases = partial(stored_databases, Path(database), Path(database))
     was_state_replaced = False
+    needs_audit = False
     while True:  # each further pass follows the removal of a damaged file
         opened = open_directory(disk, config, open_machine, stored_index, limits, find_databases, time_of_copy)
         with ExitStack() as unless_verified:
@@ -155,6 +156,9 @@ def open_chat_directory(
             except SnapshotDamaged as damage:
                 set_damaged_snapshot_aside(opened.snapshots, damage)
                 continue
+            except Deferred:
+                problems = []
+                needs_audit = limits.startup_check_bytes > 0
             if not problems:
                 unless_verified.pop_all()
                 break
@@ -164,7 +168,7 @@ def open_chat_directory(
             retire(RealDisk(), Path(database), opened.machine.origin, last_index(opened.base, opened.entries))
             was_state_replaced = True
 
-    return msgspec.structs.replace(opened, was_state_replaced=was_state_replaced)
+    return msgspec.structs.replace(opened, was_state_replaced=was_state_replaced, needs_audit=needs_audit)
 
 
 def _check_database(
@@ -173,7 +177,7 @@ def _check_database(
     """Return the differences between the database and the state that the snapshot and the log produce.
 
     A lost snapshot prevents the comparison. Then return no differences, and mark the state as unverified if there are
-    other voters to compare it with. Raises ``SnapshotDamaged``.
+    other voters to compare it with. Raises ``SnapshotDamaged`` and ``Deferred``.
     """
     if not opened.lacks_snapshot:
         return differences(opened, limits.startup_check_bytes)

@@ -1,6 +1,8 @@
 """Compares a small ``chat.db`` with the node's own snapshot and log, before the node serves from it.
 
-Those files have checksums, so this needs no peer. A larger database is compared with the peers once the node runs.
+Those files have checksums, so this needs no peer. A larger database, or one with a plug-in, is checked once the node
+runs: by a comparison with the peers, and on a sole voter by an audit (``telegraft.impl.node.snapshots.schedule``).
+
 The bytes of files do not count: beyond the limit, only the abridged state (``telegraft.impl.chat.store.abridged``) is
 compared. ``telegraft.impl.chat.node.log_shortener`` keeps the log short enough although files postpone snapshots.
 """
@@ -33,15 +35,20 @@ LOG_MARGIN: Final = 2
 T = TypeVar("T")
 
 
-class _TooLarge(Exception):
-    """The snapshot or the log exceeds the limit even without the bytes of files."""
+class Deferred(Exception):
+    """The comparison is left to the running node."""
+
+
+class _TooLarge(Deferred):
+    """The database, the snapshot or the log exceeds the limit even without the bytes of files."""
 
 
 def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> list[str]:
     """Rebuild the state from the snapshot and the log, and return a description of each way the database differs.
 
-    The list is also empty if no comparison is possible, or if the data exceeds ``limit_bytes``. A database that is
-    older than the snapshot, as after a power loss, is restored from the snapshot instead. Raises ``SnapshotDamaged``.
+    The list is also empty if no comparison is possible. A database that is older than the snapshot, as after a power
+    loss, is restored from the snapshot instead. Raises ``SnapshotDamaged``, and ``Deferred`` if the data exceeds
+    ``limit_bytes`` or there is a plug-in.
     """
     machine = opened.machine
     snapshot = opened.newest if machine.applied_index else None  # an empty database must equal the initial state
@@ -49,13 +56,13 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
     if machine.path is None:
         return []
     if machine.plugin is not None:
-        return []  # the plug-in may have changed since it applied the entries
+        raise Deferred  # the plug-in may have changed, and only a snapshot's replay can tell that from damage
 
     connection = machine.database.conn
     database_bytes = used_bytes(connection)
     try:
         if database_bytes > limit_bytes and not abridged.fits(connection, limit_bytes):
-            return []
+            raise _TooLarge
     except sqlite3.Error as error:
         return [f"it cannot be read completely: {error}"] if is_corruption(error) else []
 
@@ -75,8 +82,6 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
         if blocks is not None and snapshot_bytes > limit_bytes:
             blocks = _limited(abridge(blocks), len, limit_bytes)
         return verify(connection, machine.origin, blocks, entries, is_abridged=is_abridged)
-    except _TooLarge:
-        return []
     except LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error:
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has
 

@@ -85,6 +85,7 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
     integrity: IntegrityFile
     incarnation: IncarnationFile
     was_state_replaced: bool = False  # because it differed from the snapshot and the log
+    needs_audit: bool = False  # the application has left that comparison to the running node
 
     @property
     def lacks_snapshot(self) -> bool:

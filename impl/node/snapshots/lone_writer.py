@@ -48,8 +48,8 @@ class LoneWriter:
     alarms: Alarms
     start_task: Callable[..., None]
 
-    async def matches_replay(self) -> bool:
-        """Return whether the abridged state is shown to match the newest snapshot and the log."""
+    async def matches_replay(self) -> bool | None:
+        """Return whether the abridged state matches the newest snapshot and the log, or None if that stays open."""
         bulk = self.verifier.application.bulk
         assert bulk is not None
         async with self.attempts.lock:
@@ -60,7 +60,7 @@ class LoneWriter:
                 if state.applied_index < self.snapshots.newest_index:
                     return True  # a restarted node has yet to reach its snapshot
                 return await self.verifier.matches_replay(state, self.snapshots.newest)
-        return False
+        return None
 
     async def take(self, store: SnapshotStore, attempts: int = 1) -> Snapshot | None:
         """Take and verify a snapshot without asking the peers to confirm it, and return it.

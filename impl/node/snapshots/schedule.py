@@ -4,9 +4,10 @@ Each snapshot holds the whole state, so a large one is taken only once the log h
 the cost per message constant. A snapshot that is found damaged or missing is replaced immediately, since lagging
 members depend on it.
 
-A state with much ``Bulk`` goes long without a snapshot. So that a node without peers finds damage no later for that,
+A state with much ``Bulk`` goes long without a snapshot. So that a sole voter finds damage no later for that,
 it *audits* its abridged state against a replay when a snapshot of that alone would be due, and then whenever the log
-has doubled.
+has doubled. It also audits a state that it could not check before it started. A state that fails an audit makes a
+snapshot due, whose replay repairs it.
 
 ``snapshot_entries`` counts entries, not writes, because a starting node knows that number without decoding its log.
 Under load, ``snapshot_bytes`` is reached first, and bounds the log that a rebuild replays.
@@ -50,6 +51,8 @@ class SnapshotSchedule:
         applied_index: int,
         bytes_between: Callable[[int, int], int],
         limits: Limits,
+        *,
+        needs_audit: bool = False,
     ) -> None:
         self._config = config
         self._application = application
@@ -57,6 +60,8 @@ class SnapshotSchedule:
         self._due = trio.Event()
         self.is_lost = False
         """Whether the newest snapshot is lost, and not replaced yet."""
+        self._needs_first_audit = needs_audit
+        self._has_failed_audit = False
         self.counted_index = applied_index
         """The applier's own index is ahead of this one while a batch is on its thread."""
 
@@ -91,6 +96,8 @@ class SnapshotSchedule:
     def replaced(self, newest: Snapshot) -> None:
         """Count from a new snapshot."""
         self.is_lost = False
+        self._needs_first_audit = False  # each snapshot is verified
+        self._has_failed_audit = False
         self._newest_bytes = newest.size_bytes
         self.entries_since = max(self.counted_index - newest.base.index, 0)
         self._bytes_since = 0
@@ -102,7 +109,11 @@ class SnapshotSchedule:
         self.wake()
 
     def audited(self) -> None:
+        self._needs_first_audit = False
         self._schedule_audit(self.entries_since, self._bytes_since)
+
+    def audit_failed(self) -> None:
+        self._has_failed_audit = True
 
     def _schedule_audit(self, audited_entries: int, audited_bytes: int) -> None:
         """Set when to audit next. Each audit replays the whole log, so doubling keeps the cost per entry constant."""
@@ -112,11 +123,15 @@ class SnapshotSchedule:
     # --- decisions ---------------------------------------------------------------------------------------------------
 
     def is_audit_due(self) -> bool:
+        if self._needs_first_audit:
+            return self.entries_since > 0  # a repair needs a later snapshot than the newest
         has_grown = self.entries_since >= self._audit_entries or self._bytes_since >= self._audit_bytes
         return has_grown and self._application.has_bulk
 
     def is_due(self, share: float = 1.0) -> bool:
         """Return whether a snapshot is due. A ``share`` below 1 lowers all thresholds to that fraction."""
+        if self._has_failed_audit:
+            return True
         config = self._config
         if self.entries_since < share * config.snapshot_entries and self._bytes_since < share * config.snapshot_bytes:
             return self.is_lost  # a lost snapshot is replaced however short the log is

@@ -99,10 +99,17 @@ class Snapshotter:
                 await self.schedule.wait()
 
     async def _audit(self) -> None:
-        """Unless peers confirm the state, check it against a replay. In any doubt, a snapshot decides and repairs."""
+        """Unless other voters confirm the state, check it against a replay. In any doubt, a snapshot decides."""
         self.schedule.audited()
-        if not self.comparisons.needs_peers and not await self.alone.matches_replay():
-            await self.alone.take(self.snapshots.store)
+        core = self.driver.core
+        if self.comparisons.needs_peers and not has_quorum(core.configuration, [core.node_id]):
+            return
+
+        matches = await self.alone.matches_replay()
+        if matches is False:
+            self.schedule.audit_failed()
+        elif matches is None and not self.comparisons.needs_peers:
+            await self.alone.take(self.snapshots.store)  # only once, because a replay may be what fills the disk
 
     async def _take_due(self) -> None:
         """Make one attempt at the snapshot that is due, and pause if it fails."""

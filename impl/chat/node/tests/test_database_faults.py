@@ -3,7 +3,6 @@
 import shutil
 import sqlite3
 from contextlib import closing
-from dataclasses import replace
 from itertools import cycle, islice
 
 import pytest
@@ -108,15 +107,8 @@ async def test_start_rebuilds_a_database_only_if_it_can_be_checked_and_differs(t
             assert not await starts_with_rebuild(machine)
         await machine.stop()
 
-        # A database that is too large is not checked.
-        limits = cluster.limits
-        cluster.limits = replace(limits, startup_check_bytes=machine.database.stat().st_size // 2)
+        # A complete log reveals a row even though the snapshot is damaged.
         alter(machine, "INSERT INTO closed_names VALUES ('nobody')")
-        assert not await starts_with_rebuild(machine)
-        await machine.stop()
-
-        # A complete log reveals that row even though the snapshot is damaged.
-        cluster.limits = limits
         snapshot = snapshots_of(machine.disk)[-1]
         machine.disk.flip_bit(snapshot, machine.disk.file_size(snapshot) // 2, 0)
         assert await starts_with_rebuild(machine)
