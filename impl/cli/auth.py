@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar
 
 import typer
 
-from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.impl.cli.help import Application, PlainGroup, StrictCommand
 from telegraft.impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, parse_chat_link, token
 from telegraft.impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
 from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S
@@ -35,7 +35,7 @@ class _Commands(PlainGroup):
     }
 
 
-app = Application(cls=_Commands, help="Manage accounts, sessions and administrators.")
+app = Application(cls=_Commands, command_class=StrictCommand, help="Manage accounts, sessions and administrators.")
 
 CLAIM_POLL_S = 0.1
 DAY_S = 24 * 60 * 60

@@ -68,7 +68,18 @@ class PlainCommand(TyperCommand):
         return pieces
 
 
-class TextCommand(PlainCommand):
+class StrictCommand(PlainCommand):
+    """A command that refuses a second value for an option that takes one. The parser would keep only the last."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        _, _, given = self.make_parser(ctx).parse_args(list(args))
+        for option in _parameters(self, "option"):
+            if given.count(option) > 1 and not (option.multiple or option.is_flag):
+                ctx.fail(f"{option.opts[0]} takes only one value in this command")
+        return super().parse_args(ctx, args)
+
+
+class TextCommand(StrictCommand):
     """A command that takes free text, which the parser may mistake for an option."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -128,12 +139,15 @@ def _print_usage_error(error: typer.TyperException) -> None:
 class Application(typer.Typer):
     """A Typer application whose commands have plain-text help, and show it for ``-h`` too."""
 
-    def __init__(self, *, cls: type[PlainGroup] = PlainGroup, **options: Any) -> None:
+    def __init__(
+        self, *, cls: type[PlainGroup] = PlainGroup, command_class: type[PlainCommand] = PlainCommand, **options: Any
+    ) -> None:
+        self._command_class = command_class
         settings = {"help_option_names": ["--help", "-h"]}
         super().__init__(cls=cls, context_settings=settings, no_args_is_help=True, add_completion=False, **options)
 
     def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:
-        options.setdefault("cls", PlainCommand)
+        options.setdefault("cls", self._command_class)
         return super().command(name, **options)
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from telegraft.impl.cli import auth
-from telegraft.impl.cli.help import Application, TextCommand
+from telegraft.impl.cli.help import Application, StrictCommand, TextCommand
 from telegraft.impl.cli.messaging import files
 from telegraft.impl.cli.node.startup import without_garbage_collection
 from telegraft.impl.cli.options import (
@@ -35,10 +35,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-app = Application()
-member_app = Application(help="List, add, remove and replace cluster members.")
+app = Application(command_class=StrictCommand)
+member_app = Application(command_class=StrictCommand, help="List, add, remove and replace cluster members.")
 app.add_typer(member_app, name="member")
-cluster_app = Application(help="Run a local development cluster, or check a cluster's health.")
+cluster_app = Application(
+    command_class=StrictCommand, help="Run a local development cluster, or check a cluster's health."
+)
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
 app.add_typer(files.app, name="files")
@@ -172,7 +174,7 @@ def up(
         telegraft cluster up --nodes 5 --tls --data-dir five
         telegraft cluster up --push mailto:ops@example.org
     """
-    if push:
+    if push is not None:
         _require_push()
     from telegraft.impl.cli.cluster import dev_cluster
 
@@ -376,6 +378,8 @@ def download(
         from telegraft.impl.cli.messaging import download as command
 
     link = parse_chat_link(chat_id, "CHAT")
+    if seq is not None and link.seq not in (0, seq):
+        raise typer.BadParameter(f"the link already names message {link.seq}", param_hint="MESSAGE")
     urls = node_urls(cluster, link.url)
     with sigterm_as_interrupt():
         code = command.main(urls, link.chat_id, seq or link.seq or None, folder, username=username, timeout_s=timeout_s)
@@ -469,6 +473,7 @@ def transfer(
 
 @app.command()
 def backup(
+    context: typer.Context,
     file: Annotated[Path, typer.Argument(help="The output file, which must not exist.")],
     cluster: ClusterOption = None,
     fresh: Annotated[bool, typer.Option("--fresh/--newest", help="Take a snapshot now, or use the newest.")] = True,
@@ -490,6 +495,12 @@ def backup(
     """
     from telegraft.impl.cli.backups import backup as command
 
+    source = context.get_parameter_source("cluster")
+    names_cluster = source is not None and source.name == "COMMANDLINE"  # the variable may be set for other commands
+    if (config is not None or offline) and (names_cluster or not fresh):
+        raise typer.BadParameter(
+            "--cluster and --newest are for a running node, --config and --offline for a stopped one"
+        )
     raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
 
 
@@ -599,6 +610,12 @@ def doctor(
         raise typer.BadParameter(
             "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
         )
+    if not is_local and (set_aside or config is not None):
+        raise typer.BadParameter("conflicts with --set-aside and --config", param_hint="--cluster")
+    if set_aside and as_json:
+        raise typer.BadParameter("conflicts with --json", param_hint="--set-aside")
+    if set_aside and data_dir is not None and config is not None:
+        raise typer.BadParameter("takes either a data directory or --config", param_hint="--set-aside")
     if not is_local:
         from telegraft.impl.cli.doctor.plugin_determinism import ask, print_comparison
 

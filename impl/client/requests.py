@@ -66,6 +66,11 @@ class Response(NamedTuple):
 
 def request_of(command: Command, consistency: Consistency = "linearizable") -> Request:
     """Return the request that executes a command; ``consistency`` applies to queries. Raises ``Unsendable``."""
+    if type(command) is commands.CatchUp and (command.limit or command.cursor or command.listed):
+        raise Unsendable("the API takes no limit, cursor or listed of a CatchUp: pass 0 as the limit")
+    if type(command) is commands.SendAbout and command.kind == "delete" and command.remark:
+        raise Unsendable("a deletion has no remark: pass an empty one")
+
     fields = msgspec.structs.asdict(command)
     if type(command) is commands.SendFiles:
         fields |= {"kind": command.kind, "file_ids": [str(file_id) for file_id in command.file_ids]}

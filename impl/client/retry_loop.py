@@ -246,11 +246,13 @@ class RetryingClient:
         - ``token``: a session token (see ``log_in``), with which the client acts for the session's user.
         - ``follow_leader``: if False, stay with the node that last responded, which exercises forwarding.
         - ``rng``: the source of backoff times and transaction ids. Never use one seed twice for the same user.
-        - ``transport``: a replacement for the network.
+        - ``transport``: a replacement for the network. It cannot be combined with ``tls``.
         - ``tls``: trusted CAs and the client certificate, such as ``ssl.create_default_context(cafile="ca.pem")``. The
           default is the CA file named by ``TELEGRAFT_CA``, or else the system's CAs.
         - ``readers``: the base URLs of learners that serve reads and subscriptions. ``nodes`` are used if all fail.
         """
+        if transport is not None and tls is not None:
+            raise ValueError("tls does not apply to a transport: pass the context to the transport instead")
         self.user_id = user_id
         self.token = trimmed(token)
         self._nodes = NodeSelector(nodes)
@@ -310,7 +312,7 @@ class RetryingClient:
         return reply
 
     def _txn_id(self, given: str | None) -> str:
-        return given or next(self._txn_ids)
+        return next(self._txn_ids) if given is None else given
 
     def _actor(self) -> int:
         """Return the id of the acting user, or 0 if only a token identifies the user."""

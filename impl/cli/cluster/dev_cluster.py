@@ -194,7 +194,7 @@ async def run(
     configs = resume(data_dir, nodes, http_port, peer_port)
     _check_resumed(configs, data_dir, tls=tls, state_machine=state_machine)
     trust_user_header(data_dir, configs)
-    if push:
+    if push is not None:
         enable_push(data_dir, configs, push)
 
     OUT.write_line(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from telegraft.impl.cli.help import Application
+from telegraft.impl.cli.help import Application, StrictCommand
 from telegraft.impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link, token
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
@@ -18,7 +18,7 @@ from telegraft.impl.runtime.output import EXIT_FAILED, print_confirmation, print
 if TYPE_CHECKING:
     from telegraft.impl.client.operator import Json, NodeApi
 
-app = Application(help="Show and free the space that the chat's files take.")
+app = Application(command_class=StrictCommand, help="Show and free the space that the chat's files take.")
 
 PREVIEW_ROWS = 20
 
@@ -142,7 +142,14 @@ class Selection:
 
 
 def _chat_id(chat: str | None) -> str | None:
-    return None if chat is None else str(parse_chat_link(chat, "--chat").chat_id)
+    if chat is None:
+        return None
+    link = parse_chat_link(chat, "--chat")
+    if link.seq:
+        raise typer.BadParameter(
+            f"this names one message; to select its whole chat, pass {link.chat_id}", param_hint="--chat"
+        )
+    return str(link.chat_id)
 
 
 async def _user_id(api: NodeApi, user: str) -> str:

@@ -59,3 +59,34 @@ def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkey
     monkeypatch.setattr(Transport, "handle_async_request", answer)
     assert CliRunner().invoke(app, ["member", *command.split(), *flags]).exit_code == 0
     assert {change["force"] for change in played.changes} == {bool(flags)}
+
+
+@pytest.mark.parametrize(
+    ("command", "problem"),
+    [
+        ("backup a.backup --config node.toml --cluster http://node", "for a running node"),
+        ("backup a.backup --offline --newest", "for a running node"),
+        ("doctor --cluster http://node --set-aside", "conflicts with"),
+        ("doctor --cluster http://node --config node.toml", "conflicts with"),
+        ("doctor data --set-aside --json", "conflicts with"),
+        ("doctor data --set-aside --config node.toml", "either a data directory or --config"),
+        ("download 9/5 7", "already names message 5"),
+        ("files remove --chat 9/5 --yes", "names one message"),
+        ("files remove --author ann --author bob", "--author takes only one value"),
+        ("restore a.backup --config 1.toml --config=2.toml", "--config takes only one value"),
+        ("auth token bot --chat 8 --chat 9", "--chat takes only one value"),
+        ("send 9 hello --txn-id a --txn-id b", "--txn-id takes only one value"),
+    ],
+)
+def test_an_argument_that_would_have_no_effect_is_refused(command, problem, monkeypatch, tmp_path):
+    monkeypatch.setattr(Transport, "handle_async_request", lambda *_: pytest.fail("a request was sent"))
+    monkeypatch.chdir(tmp_path)
+    result = CliRunner().invoke(app, command.split())
+    assert result.exit_code == 2
+    assert problem in " ".join(result.stderr.split())
+
+
+def test_the_variable_for_the_cluster_does_not_conflict_with_an_offline_backup(monkeypatch, tmp_path):
+    monkeypatch.setenv(URL_VARIABLE, "http://node")
+    monkeypatch.chdir(tmp_path)
+    assert "missing.toml" in CliRunner().invoke(app, ["backup", "a.backup", "--config", "missing.toml"]).stderr

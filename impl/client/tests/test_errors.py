@@ -1,12 +1,14 @@
 """Errors have one base class, survive pickling, carry the transaction id, and contain no secret."""
 
 import pickle
+import ssl
 import traceback
 
 import httpx2
 import pytest
 
 from telegraft import Client, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
+from telegraft.impl.chat import commands
 from telegraft.impl.client import errors
 from telegraft.impl.client.tests.clients import INVALID, REJECTED, client
 from telegraft.impl.client.tests.scripted import LOST, REFUSED, ScriptedTransport, fails, posted, problem
@@ -105,6 +107,11 @@ def test_invalid_url_is_quoted_without_its_secret(url):
         assert_no_secret(caught.value)
 
 
+def test_tls_is_refused_beside_a_transport_that_would_ignore_it():
+    with pytest.raises(ValueError, match="tls does not apply"):
+        Client(["https://node"], transport=ScriptedTransport([]), tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+
 UNSENDABLE = {
     "log out without a session": lambda ann: ann.log_out(),
     "too few transaction ids": lambda ann: ann.send_many([(9, "hello")], txn_ids=[]),
@@ -112,6 +119,15 @@ UNSENDABLE = {
     "surrogate in a search": lambda ann: ann.search("\udce4"),
     "overlong URL": lambda ann: ann.search("x" * 70_000),
     "not a number": lambda ann: ann.command(float("nan")),
+    "after and before": lambda ann: ann.read(9, after=10, before=15),
+    "after and around": lambda ann: ann.read(9, after=10, around=15),
+    "seqs and limit": lambda ann: ann.timeline(9, seqs=[1, 2], limit=1),
+    "empty transaction id": lambda ann: ann.send(9, "hello", txn_id=""),
+    "empty transaction id in a header": lambda ann: ann.create_chat("tea", txn_id=""),
+    "messages of user 0": lambda ann: ann.forget_messages(0),
+    "unknown kind of Manage": lambda ann: ann.execute(commands.Manage(1, 9, "t", "promote", 2)),
+    "limit of a CatchUp": lambda ann: ann.execute(commands.CatchUp(1, 0, 5)),
+    "remark of a deletion": lambda ann: ann.execute(commands.SendAbout(1, 9, "t", "delete", 2, "spam")),
 }
 
 

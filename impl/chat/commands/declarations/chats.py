@@ -208,7 +208,7 @@ MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
     Route("PUT /v1/chats/{chat_id}/members/{user_id}/role", {"role": "kind"}, when=("kind", *ROLES)),
     Route("PUT /v1/chats/{chat_id}/bans/{user_id}", when=("kind", "ban")),
     Route("DELETE /v1/chats/{chat_id}/bans/{user_id}", when=("kind", "unban")),
-    Route("DELETE /v1/chats/{chat_id}/members/{user_id}"),
+    Route("DELETE /v1/chats/{chat_id}/members/{user_id}", when=("kind", "remove")),
     kind=Values({"remove": 2, "uninvite": 2, "moderator": 2, "member": 2, "owner": 2, "ban": 6, "unban": 6}),
     access=Access.MEMBER,
     tokens=True,
