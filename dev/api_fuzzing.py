@@ -99,10 +99,6 @@ class ExistingIds(NamedTuple):
                     "parameters": passwords | {"body.username": {"dictionary": "name"}},
                 },
                 {
-                    "include-operation-id": "delete",
-                    "parameters": {"path.txn_id": {"dictionary": "message"}, "path.chat": {"dictionary": "chat"}},
-                },
-                {
                     "include-operation-id": "delete_message",
                     "parameters": {"path.seq": int(self.message[0]), "path.chat": {"dictionary": "chat"}},
                 },

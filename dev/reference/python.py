@@ -37,9 +37,6 @@ EMBEDDED = {
 
 CLIENTS = ("Client", "SyncClient", "ClientOptions", "Events", "SyncEvents")
 
-INTERNAL_CLASSES = ("Answer", "Capabilities")
-"""The classes in an ``__all__`` that only this project uses."""
-
 INTERNAL_MEMBERS = {
     "linearizability.Model": """
         guarantee decide needs_order order_advice orders_all_keys names_failed_writes check_recording logs
@@ -100,7 +97,7 @@ def _exports(module_name: str, names: Sequence[str]) -> list[Any]:
     module = import_module(module_name)
     if names[-1] == "*":
         names = [*names[:-1], *module.__all__]
-    values = [getattr(module, name) for name in dict.fromkeys(names) if name not in INTERNAL_CLASSES]
+    values = [getattr(module, name) for name in dict.fromkeys(names)]
     return list(filter(callable, values))
 
 

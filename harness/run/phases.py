@@ -66,7 +66,7 @@ from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.workloads.adapter_error import describe_mistake, summarize
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 from telegraft.harness.workloads.recorder import Recorder
-from telegraft.harness.workloads.words import ADAPTER, INSTEAD_OF_RUN, Words
+from telegraft.harness.workloads.words import ADAPTER, Words
 from telegraft.impl.runtime.output import leaf_exceptions
 from telegraft.impl.runtime.processes.shutdown import termination_signals
 
@@ -146,7 +146,11 @@ class Run(ABC, Generic[C]):
     def __init_subclass__(cls, **options: Any) -> None:
         """Refuse a user's subclass. The verdict would silently lack whatever it reports through hooks that are gone."""
         if not cls.__module__.startswith("telegraft."):
-            raise TypeError(f"{cls.__name__} cannot subclass `Run`, which is internal; {INSTEAD_OF_RUN}")
+            raise TypeError(
+                f"{cls.__name__} cannot subclass `Run`, which is internal; return a `Workload` with your operations "
+                "and model from `workload` of the adapter, or give a TOML file a `check` command. See "
+                "`telegraft manual faults/workloads`"
+            )
         super().__init_subclass__(**options)
 
     def __init__(

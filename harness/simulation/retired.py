@@ -1,4 +1,4 @@
-"""Names the workloads and checks that saved plans and verdicts may have, but that the simulator no longer runs.
+"""Names the workloads, calls and checks that saved plans and verdicts may have, but that the simulator no longer runs.
 
 A saved failure of a retired check is unknown if the other checks pass. A replay learns of that failure from the
 campaign's verdict.json, so a plan that is copied out of that folder can be valid.
@@ -93,6 +93,14 @@ REMAINDERS = {
     "quotas": "api-quotas",
 }
 """The workload that has the steps of a retired one that concern the whole cluster."""
+
+REPLACED_CALLS = {"delete_deprecated": "delete_once"}
+"""The visitors' call that has the effect of one whose route is gone."""
+
+
+def current_calls(visits: dict[str, int]) -> dict[str, int]:
+    """Return the weights of a plan's calls under their current names."""
+    return {REPLACED_CALLS.get(name, name): weight for name, weight in visits.items()}
 
 
 def runnable(workloads: dict[str, int]) -> dict[str, int]:

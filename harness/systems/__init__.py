@@ -2,13 +2,12 @@
 
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.params.shape import Shape
-from telegraft.harness.systems.system import Aborted, Capabilities, NotDone, Site, System
+from telegraft.harness.systems.system import Aborted, NotDone, Site, System
 from telegraft.harness.workloads.workload import Client, Request, Workload
 
 __all__ = [
     "Aborted",
     "AdapterFault",
-    "Capabilities",
     "Client",
     "NotDone",
     "Request",

@@ -27,10 +27,3 @@ ADAPTER = Words()
 def words_of(system: object) -> Words:
     """Return the words that a system supplies. They are no part of the interface of adapters."""
     return getattr(system, "_message_words", ADAPTER)
-
-
-INSTEAD_OF_RUN = (
-    "return a `Workload` with your operations and model from `workload` of the adapter, or give a TOML file a `check` "
-    "command. See `telegraft manual faults/workloads`"
-)
-"""The advice for an adapter that brings a ``Run`` of its own."""

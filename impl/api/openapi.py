@@ -187,8 +187,6 @@ def _describe(operation: Operation) -> dict[str, Any]:
         described["parameters"].append(_IF_NONE_MATCH)
     if operation.description:
         described["description"] = operation.description
-    if operation.is_deprecated:
-        described["deprecated"] = True
     if operation.is_public or operation.is_webhook:
         described["security"] = []
     if operation.request is not None:
@@ -263,7 +261,7 @@ def _links(operation: Operation) -> dict[str, Any]:
     for other in OPERATIONS:
         path_ids = {parameter["name"] for parameter in other.parameters if parameter["in"] == "path"}
         known = path_ids & returned_ids
-        if known and not other.is_deprecated:
+        if known:
             parameters = {name: f"$response.body#/{name}_id" for name in sorted(known)}
             links[other.endpoint] = {"operationId": other.endpoint, "parameters": parameters}
     return links

@@ -162,13 +162,6 @@ UserId = Annotated[int, _path_id("user", problems.no_such_user, problems.NO_SUCH
 MessageSeq = Annotated[
     int, _path_id("seq", problems.no_such_message, problems.NO_SUCH_MESSAGE, "A message's `seq`.", _SEQ_SCHEMA)
 ]
-_MISNAMED = "The message's sequence number (`seq`), NOT the transaction id with which it was sent."
-_TAIL_SEQ = _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE, _MISNAMED)
-MisnamedSeq = Annotated[
-    int, _TAIL_SEQ._replace(read=lambda request: _TAIL_SEQ.read({"txn_id": request.tail}), source="request")
-]
-"""The sequence number of a message. The path parameter is named like the transaction id of other methods, because
-OpenAPI considers paths that differ only in such a name to be the same."""
 SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION, "A `session_id`.")]
 LinkId = Annotated[int, _path_id("link", problems.no_such_link, problems.NOT_FOUND, "A `link_id`.")]
 

@@ -88,7 +88,6 @@ class Operation:
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
     permission: type[MayOperate | MayBackUp] = MayOperate  # the query that checks ``admin_only``
-    is_deprecated: bool = False
     cache_control: str = NO_STORE  # on success
     cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read
     max_wait_s: float = 0.0  # for its quota, if not the default

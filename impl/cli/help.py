@@ -233,8 +233,6 @@ def _notes(option: Any) -> Iterator[str]:
         yield f"{option.min:g} to {option.max:g}"
     if option.envvar:
         yield f"variable: {option.envvar}"
-    for alias in option.opts[1:]:
-        yield f"alias: {alias}"
 
 
 def _default(option: Any) -> str:

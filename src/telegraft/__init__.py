@@ -66,14 +66,13 @@ lazy from telegraft.impl.client.files.file_sources import FileSource
 lazy from telegraft.impl.client.join_links import JoinLink, JoinOffer, NewJoinLink
 lazy from telegraft.impl.client.options import ClientOptions, NotificationLevel, Role, Scope
 lazy from telegraft.impl.client.requests import FileUsage
-lazy from telegraft.impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
+lazy from telegraft.impl.client.retry_loop import ClientStatistics, SendOutcome
 lazy from telegraft.impl.client.subscriptions import Events, Link
 lazy from telegraft.impl.client.sync import SyncClient, SyncEvents
 lazy from telegraft.impl.node.service import Consistency, LastComparison, NodeStatus, SafetyCopy
 
 __all__ = [
     "Activity",
-    "Answer",
     "ChatCreated",
     "ChatFound",
     "ChatPresence",

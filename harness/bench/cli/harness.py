@@ -15,9 +15,7 @@ def harness_command(
     system: Annotated[str, typer.Option("--system", metavar="NAME,...", help="etcd, chat or both.")] = "etcd",
     seconds: Annotated[
         float,
-        typer.Option(
-            "--duration", "--seconds", metavar="SECONDS", min=0.1, max=MAX_SECONDS, help="Duration of each load."
-        ),
+        typer.Option("--duration", metavar="SECONDS", min=0.1, max=MAX_SECONDS, help="Duration of each load."),
     ] = 6.0,
     rounds: Rounds = 5,
     baseline: Baseline = None,

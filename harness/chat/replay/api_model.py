@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cache, cached_property, lru_cache
@@ -53,6 +54,8 @@ ANY: Any = _Anything()
 
 _compile_path = cache(compile_path)
 
+_FORMER_DELETION = re.compile(r"^(/v1/chats/[^/]+)/messages/([^/]+)$")
+
 
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
     """Return the API operation of a request, if any, and the parameters in its path."""
@@ -64,6 +67,13 @@ def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, 
         if match:
             return operation, match.groupdict()
     return None, {}
+
+
+def find_recorded_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
+    """Like ``find_operation``, but also for the former route that deletes a message, which saved runs have."""
+    if method == "DELETE":
+        path = _FORMER_DELETION.sub(r"\1/messages-by-seq/\2", path)
+    return find_operation(method, path)
 
 
 def is_specified(endpoint: str) -> bool:
@@ -263,7 +273,7 @@ def _upload_steps(q: Question) -> list[Any]:
 
 
 def _is_private(q: Question) -> bool:
-    return bool(q.body.get("private") or q.body.get("is_private"))
+    return bool(q.body.get("private") or q.body.get("is_private"))  # saved runs of earlier releases have the latter
 
 
 def _make_token(q: Question) -> object:
@@ -327,7 +337,6 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "join": lambda q: chat.Join(*q.on_chat),
     "leave": lambda q: chat.Leave(*q.on_chat),
     "send": _send,
-    "delete": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["txn_id"]), ""),
     "delete_message": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["seq"]), ""),
     "post_to_webhook": _post_to_webhook,
     "send_many": _send_many,

@@ -180,7 +180,7 @@ class OrderCheck:
         self._tick()
         try:
             request = record.request()
-            operation, path = api_model.find_operation(request.method, request.url.path)
+            operation, path = api_model.find_recorded_operation(request.method, request.url.path)
             if operation is None:
                 raise ValueError("the API has no such route")
             question = Question(request, operation, path, self._ledger.sessions)

@@ -93,11 +93,9 @@ async def _username_of(client: Client, a: Arguments) -> str:
     return user.username if user else a.username
 
 
-async def _delete_deprecated(client: Client, a: Arguments) -> object:
-    """Delete a message through the route that the clients of 0.10.0 use."""
-    txn_id = a.txn.get("txn_id", f"delete-{a.seq}")
-    request = request_of(commands.SendAbout(client.user_id or 0, a.chat, txn_id, "delete", a.seq, ""))
-    return await client._fetch(commands.Posted, request._replace(path=f"/v1/chats/{a.chat}/messages/{a.seq}"))
+async def _delete_once(client: Client, a: Arguments) -> object:
+    """Delete a message with a transaction id even if none was drawn, so that a repetition gets the stored response."""
+    return await client.delete(a.chat, a.seq, txn_id=a.txn.get("txn_id", f"delete-{a.seq}"))
 
 
 async def _post_to_webhook(client: Client, a: Arguments, token: str) -> None:
@@ -231,7 +229,7 @@ DRAWN_CALLS: Final[dict[str, Call]] = {
     "edit": Call(f"PUT {MESSAGE}", lambda c, a: c.edit(a.chat, a.seq, a.text, **a.txn), "read_around"),
     "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn), "timeline"),
     "delete": Call(f"DELETE {CHAT}/messages-by-seq/{{seq}}", lambda c, a: c.delete(a.chat, a.seq, **a.txn), "search"),
-    "delete_deprecated": Call(f"DELETE {MESSAGE}", _delete_deprecated, "search"),
+    "delete_once": Call(f"DELETE {CHAT}/messages-by-seq/{{seq}}", _delete_once, "search"),
     "use_webhook": Call("POST /v1/tokens", _use_webhook, "read"),
     "post_to_webhook": Call("POST /v1/webhooks/{token}", lambda c, a: _post_to_webhook(c, a, c.token or "0"), "read"),
     "read": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, consistency=a.consistency)),

@@ -122,7 +122,7 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(OWNER, "delete", "export_chat", about="mistake"),
         *_calls(MEMBER, "unmute", "chat", "own_chats", "read_before", about="mistake"),
         Step(OWNER, "send", posts="typo"),
-        *_calls(OWNER, "delete_deprecated", about="typo"),
+        *_calls(OWNER, "delete_once", about="typo"),
         *_calls(OWNER, "use_webhook", "post_to_webhook", "delete_chat"),
     ],
     "account": [

@@ -33,6 +33,7 @@ from telegraft.harness.simulation.chat.probes import send_probes
 from telegraft.harness.simulation.cluster.machines import START_MS, client_host
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
+from telegraft.harness.simulation.retired import current_calls
 from telegraft.harness.simulation.runtime.scheduler import Process, wait_out
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -209,7 +210,7 @@ class ChatClients(Clients):
         if self._plan.mix:
             self.users.workload.mix = self._plan.mix
         if self._plan.visits:
-            await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self.end_history)
+            await self.users.add_visitors(current_calls(self._plan.visits), self._plan.visit_rate, self.end_history)
         if self._plan.scenarios:
             await self.users.add_scenarios(self._plan.scenarios, self._plan.duration_s / SCENARIO_STEPS)
         self.workload = self.users.workload

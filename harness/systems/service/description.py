@@ -352,13 +352,11 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     actions = [("action", name) for name in _keys(content, ["action"])]
     misplaced = Description.model_fields.keys() - content.keys()
     outer_keys: dict[tuple[str, ...], set[str]] = dict.fromkeys([("http",), *actions], misplaced)
-    free_names = {"protocol"} if tiers else {"protocol", "tier", "restart"}  # older files may use them
-    free_names.add("action")
     for name in ("environment", "files"):
-        outer_keys[name,] = misplaced - free_names
+        outer_keys[name,] = misplaced
         for tier in tiers:
             outer_keys[tier] = misplaced - Tier.model_fields.keys()
-            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - {*_keys(content, tier), *free_names}
+            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - set(_keys(content, tier))
     for table, outer in outer_keys.items():
         for key in _keys(content, table):
             if key in outer:

@@ -6,7 +6,6 @@ from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.tests.command_process import telegraft
 
 STORE = """
-from telegraft.harness.systems import Capabilities
 from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests import small_system
 
@@ -22,11 +21,8 @@ class Audited(SystemRun):
         self.all_exited = "the audit failed"
 """
 
-ADVICE = ["internal", "`Workload`", "`check`"]
-
 REFUSED = {
-    "subclass": (SUBCLASS, ["Audited", *ADVICE]),
-    "runs": ('    capabilities = Capabilities(runs={"system": "audit:Audited"})', ["`runs`", *ADVICE]),
+    "subclass": (SUBCLASS, ["Audited", "internal", "`Workload`", "`check`"]),
     "is_whole": ("    def is_whole(self, sites): return False", ["`is_whole`", "`is_healthy`"]),
 }
 

@@ -86,10 +86,10 @@ def test_the_help_the_readme_and_the_package_describe_the_project_alike(commands
     assert f"Telegraft is a{description.removeprefix('A')}." in (root / "README.md").read_text("utf-8")
 
 
-def test_options_have_one_name_unless_the_manual_has_shown_another(commands):
+def test_options_have_one_name(commands):
     options = [(name, option) for name, context in commands.items() for option in context.command.params]
     aliases = [(name, flag) for name, option in options for flag in option.opts[1:] if flag.startswith("--")]
-    assert aliases == [("telegraft bench harness", "--seconds")]
+    assert aliases == []
     assert all(option.metavar == "DIR" for _, option in options if "--out" in option.opts)
 
 

@@ -26,7 +26,6 @@ from telegraft.impl.api.parameters import (
     IdPage,
     ListPage,
     MessageSeq,
-    MisnamedSeq,
     Page,
     PathTxnId,
     UserId,
@@ -46,8 +45,6 @@ from telegraft.impl.runtime.event_loop import current_time
 from telegraft.impl.runtime.steps import EntryPacer
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
-
-_DELETE_PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE)
 
 
 class ChatEndpoints(EndpointGroup):
@@ -103,13 +100,12 @@ class ChatEndpoints(EndpointGroup):
     )
     async def create_chat(self, actor: Caller, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
-        private = body.private or body.is_private
-        command = commands.CreateChat(actor, txn_id, body.name, private=private)
+        command = commands.CreateChat(actor, txn_id, body.name, private=body.private)
         created = await self._execute(command, commands.ChatCreated)
         as_of = created.as_of
         # A private chat begins with two messages. If it has one, this is the stored reply to an earlier attempt, in
         # which a node of an earlier release created the chat as public.
-        if private and as_of == 1:
+        if body.private and as_of == 1:
             try:
                 as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
             except NotDone as error:
@@ -315,7 +311,11 @@ class ChatEndpoints(EndpointGroup):
             end = reply.as_of
 
     # Every path below /messages/ names a transaction, because its id may contain slashes.
-    @Operation("DELETE", "/v1/chats/{chat}/messages-by-seq/{seq}", problems=_DELETE_PROBLEMS)
+    @Operation(
+        "DELETE",
+        "/v1/chats/{chat}/messages-by-seq/{seq}",
+        problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE),
+    )
     async def delete_message(
         self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
@@ -372,17 +372,6 @@ class ChatEndpoints(EndpointGroup):
 
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)  # always one step
         return schemas.sent(expect(command, reply, commands.Posted))
-
-    @Operation("DELETE", "/v1/chats/{chat}/messages/{txn_id:path}", problems=_DELETE_PROBLEMS, is_deprecated=True)
-    async def delete(
-        self, actor: Caller, chat: ChatId, seq: MisnamedSeq, txn_id: HeaderTxnId
-    ) -> Annotated[bytes, schemas.Sent]:
-        """Deprecated: delete a message by its sequence number, which goes in place of `txn_id`.
-
-        Use `DELETE /v1/chats/{chat}/messages-by-seq/{seq}`, which does the same. This route remains for the clients
-        of 0.10.0, and the next release removes it.
-        """
-        return await self.delete_message(actor, chat, seq, txn_id)
 
     @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES, is_batch=True)
     async def send_many(self, actor: Caller, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:

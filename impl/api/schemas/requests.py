@@ -116,11 +116,6 @@ class Claim(Body):
 class NewChat(Body):
     name: ChatName
     private: bool = Field(False, description="Only invited users may join.")
-    is_private: bool = Field(
-        False,
-        description="Deprecated: use `private`. It remains for the clients of 0.10.0, and the next release removes it.",
-        json_schema_extra={"deprecated": True},
-    )
 
 
 class NewName(Body):

@@ -382,7 +382,7 @@ def chat_cases(data, config):
         case("DELETE /v1/chats/{chat}/files/{file}", file=files.canceled, is_large=True, **big),
         case("DELETE /v1/files", "ids=" + ",".join(map(str, files.sent[: commands.MAX_REMOVALS])), caller="eve"),
         case("DELETE /v1/chats/{chat}/messages-by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
-        case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
+        case("DELETE /v1/chats/{chat}/messages-by-seq/{seq}", seq=data.edited, is_large=True, **big),
         case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
         case("DELETE /v1/sessions/{session}", session=data.session),
         case("DELETE /v1/sessions"),

@@ -240,7 +240,7 @@ def test_every_operation_is_explained_and_lists_only_the_features_that_it_has():
 
 def test_every_success_has_an_extensible_schema_and_links_to_the_operations_that_take_its_ids():
     assert DOCUMENT["components"]["schemas"]["Sent"]["properties"]["seq"]["format"] == "int64"
-    paths = {operation["operationId"]: path for path, _, operation in ROUTES if "deprecated" not in operation}
+    paths = {operation["operationId"]: path for path, _, operation in ROUTES}
     for name, operation in DESCRIBED.items():
         success = operation["responses"][min(operation["responses"])]
         ids = []
@@ -259,14 +259,16 @@ def test_every_success_has_an_extensible_schema_and_links_to_the_operations_that
         assert success["links"].keys() == {other for other, path in paths.items() if any(one in path for one in ids)}
 
 
-def test_misnamed_delete_route_is_deprecated_and_documents_its_parameter():
-    assert [name for name, operation in DESCRIBED.items() if operation.get("deprecated")] == ["delete"]
-    assert "sequence number" in DESCRIBED["delete"]["parameters"][1]["description"]
-
-
-async def test_both_delete_routes_take_a_sequence_number():
+async def test_only_the_route_with_a_sequence_number_deletes_a_message():
     service = FakeService()
     app = create_app(service)
-    for path in ("messages", "messages-by-seq"):
-        await call(app, "DELETE", f"/v1/chats/9/{path}/3", headers={"Idempotency-Key": "t"})
-    assert service.commands == [SendAbout(7, 9, "t", "delete", 3, "")] * 2
+    assert (await call(app, "DELETE", "/v1/chats/9/messages/3", headers={"Idempotency-Key": "t"})).status == 405
+    await call(app, "DELETE", "/v1/chats/9/messages-by-seq/3", headers={"Idempotency-Key": "t"})
+    assert service.commands == [SendAbout(7, 9, "t", "delete", 3, "")]
+
+
+async def test_a_chat_with_the_field_is_private_is_refused_and_not_created_as_public():
+    service = FakeService()
+    answer = await call(create_app(service), "POST", "/v1/chats", b'{"name": "tea", "is_private": true}')
+    assert (answer.status, service.commands) == (422, [])
+    assert "is_private" in answer.json["detail"]

@@ -29,7 +29,6 @@ ELSEWHERE = {
     "GET /v1/state-machine/digests": "telegraft doctor compares those of all nodes",
     "GET /v1/users/{user}": "clients that look up one user; ours looks up several at once",
     "POST /v1/webhooks/{token}": "tools that send Slack's format",
-    "DELETE /v1/chats/{chat}/messages/{txn_id}": "the clients of 0.10.0; it is deprecated",
     "PUT /v1/chats/{chat}/uploads/{name}": "curl; ours sends chunks, which it can retry",
     "GET /v1/socket": "clients that cannot read a stream; ours has events() and send_many()",
 }

@@ -194,6 +194,12 @@ def test_retired_workloads_are_gone_and_their_remainders_exist():
     assert all(old in RETIRED_WORKLOADS and new in WORKLOADS for old, new in REMAINDERS.items())
 
 
+@pytest.mark.long
+def test_saved_plan_with_the_call_of_a_removed_route_runs(tmp_path):
+    (tmp_path / "plan.json").write_bytes(msgspec.json.encode(PLAN | {"visits": {"delete_deprecated": 1}}))
+    assert harness("replay", tmp_path / "plan.json").exit_code == 0
+
+
 def test_saved_campaign_of_one_theme_is_replayed_with_that_theme(tmp_path):
     (tmp_path / "verdict.json").write_bytes(msgspec.json.encode(Summary(first_seed=1, seeds=2, theme="repair")))
     assert load_campaign(tmp_path).theme == "repair"

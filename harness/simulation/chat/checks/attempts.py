@@ -70,7 +70,6 @@ _MULTI_STEP = {
 """The endpoints that take several steps, each with its own timeout."""
 
 _DELETIONS = {
-    "delete",
     "delete_message",
     "delete_chat",
     "forget_own_messages",

@@ -32,6 +32,7 @@ def file_with(tmp_path, tables, name="store.toml"):
         ('[action.a]\nrun = ""', 5, "`run` is empty"),
         ('[action.a]\nwhile-down = "true"', 5, "did you mean `while_down`"),
         ('[action.a]\nrun = "true"\npatience_s = 3', 6, "must come before \\[action.a\\]"),
+        ('[environment]\naction = "serve"', 5, "must come before \\[environment\\]"),
         ("[action.a]", 4, "a `run`, a `while_down` or both"),
         ('[action]\nrun = "true"', 5, "as in \\[action.compact\\]"),
         ('run = "true"', 4, "belongs in a table"),
@@ -54,10 +55,6 @@ def test_a_missing_program_names_its_line(tmp_path):
 def test_a_script_may_have_its_own_variable_that_resembles_node_dir(tmp_path):
     script = "sh -c 'node_dir=$NODE_DIR/data; rm -r $node_dir $NODE_NAME'"
     assert adapter_for(file_with(tmp_path, f'[action.a]\nwhile_down = "{script}"')).faults
-
-
-def test_a_variable_may_still_be_called_action(tmp_path):
-    assert adapter_for(file_with(tmp_path, '[environment]\naction = "serve"')).faults == ()
 
 
 def test_actions_are_default_faults_that_a_replay_needs(tmp_path):

@@ -81,11 +81,6 @@ def test_shell_syntax_in_a_tier_is_refused(saved):
         load(saved(GOOD.replace('"true"', '"true > log"')))
 
 
-def test_variables_may_have_the_names_of_the_new_keys(saved):
-    text = 'command = "true"\nport = 1\nclient = "cat"\n[environment]\ntier = "gold"\nrestart = "no"'
-    assert load(saved(text)).description.environment == {"tier": "gold", "restart": "no"}
-
-
 def test_only_tiers_add_targets_and_a_rolling_restart(saved):
     def params(file, *targets):
         return params_for(system(adapter=file, targets=targets), file, "", [], adapter_faults=["all"])

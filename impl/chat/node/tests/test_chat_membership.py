@@ -77,21 +77,3 @@ async def test_invitations_and_bans_work_in_a_cluster(tmp_path, virtual_clock):
         assert [event["kind"] for event in events["items"]] == ["remove"]  # which released clients understand
         await request(ann, "DELETE", f"{open_chat}/bans/{bob}")
         assert (await request(bob, "PUT", f"{open_chat}/members/me"))[0] == 200
-
-
-async def test_deprecated_field_is_private_still_creates_a_private_chat(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        request = Api(chat).request
-        _, created, _ = await request(chat.user, "POST", "/chats", {"name": "tea", "is_private": True})
-        path = f"/chats/{created['chat_id']}"
-        assert (await request(chat.user, "GET", path))[1]["private"]
-
-
-async def test_deprecated_route_still_deletes_a_message(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        request = Api(chat).request
-        path = f"/chats/{chat.chat}"
-        _, sent, _ = await request(chat.user, "PUT", f"{path}/messages/t", {"text": "typo"})
-        assert (await request(chat.user, "DELETE", f"{path}/messages/{sent['seq']}"))[0] == 200
-        _, page, _ = await request(chat.user, "GET", f"{path}/messages")
-        assert (page["items"][-1]["kind"], page["items"][-1]["about"]) == ("delete", sent["seq"])

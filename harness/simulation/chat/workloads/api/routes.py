@@ -50,7 +50,7 @@ async def read_lists(caller: Caller) -> None:
     reader = members[0]
     chat_id = await caller.new_chat(owner, *members)
     main = f"/v1/chats/{chat_id}"
-    inviting = [f"/v1/chats/{await caller.new_chat(owner, **{flag: True})}" for flag in ("private", "is_private")]
+    inviting = [f"/v1/chats/{await caller.new_chat(owner, private=True)}" for _ in range(2)]
     inviting.append(f"/v1/chats/{await caller.new_chat(owner)}")
     banning = f"/v1/chats/{await caller.new_chat(owner)}"
     seq = (await caller.succeed(caller.message(owner, chat_id, f"kettle, @{reader.name}")))["seq"]
