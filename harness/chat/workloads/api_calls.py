@@ -93,6 +93,11 @@ async def _username_of(client: Client, a: Arguments) -> str:
     return user.username if user else a.username
 
 
+async def _forget_own(client: Client, _: Arguments) -> object:
+    """Use the route for the caller's own messages, which ``Client`` takes only if it does not know its user's id."""
+    return await client._send(request_of(commands.ForgetTexts(client.user_id or 0, 0, 0)))
+
+
 async def _delete_once(client: Client, a: Arguments) -> object:
     """Delete a message with a transaction id even if none was drawn, so that a repetition gets the stored response."""
     return await client.delete(a.chat, a.seq, txn_id=a.txn.get("txn_id", f"delete-{a.seq}"))
@@ -175,7 +180,7 @@ DRAWN_CALLS: Final[dict[str, Call]] = {
     "guess_code": Call("POST /v1/password-resets", lambda c, a: c.redeem_reset_code(a.username, a.word, a.password)),
     "close_account": Call("PUT /v1/users/me/closed", lambda c, a: c.close_account(a.password), REVOKED),
     "close_account_of": Call("PUT /v1/users/{user}/closed", lambda c, a: c.close_account_of(a.user), "users"),
-    "forget_own": Call("DELETE /v1/users/me/messages", lambda c, _: c.forget_messages(0), "search"),
+    "forget_own": Call("DELETE /v1/users/me/messages", _forget_own, "search"),
     "forget": Call("DELETE /v1/users/{user}/messages", lambda c, a: c.forget_messages(a.user), "search"),
     "promote": Call("PUT /v1/administrators/{user}", lambda c, a: c.set_administrator(a.administrator)),
     "demote": Call("DELETE /v1/administrators/{user}", lambda c, a: c.set_administrator(a.user, False)),

@@ -86,7 +86,8 @@ async def test_sole_voter_whose_learner_is_down_repairs_itself_too(tmp_path, vir
         members = chat.leader.raft.driver.core.configuration.members
         await chat.leader.reconfigure(view.configuration_index, view.configuration_term, members, (voter,), timeout_s=3)
         await send_and_commit(chat)
-        await chat.cluster.stop_all()
+        for node_id in (1, 2):
+            await chat.cluster.stop(node_id)
         flip(chat.cluster.machines[voter].database)
 
         node = await chat.cluster.start(voter)
