@@ -50,10 +50,8 @@ def request_claim(machine: ChatMachine) -> None:
     machine.disk.open_file(DATA_DIR / CLAIM_REQUEST_FILE, create=True).close()
 
 
-async def recover_administrator(
-    members: list[ChatMachine], client: Client, log: CommittedLog, journal: Journal
-) -> None:
-    """On a healthy cluster, check that a new claim secret resets an administrator's password."""
+async def _new_secret(members: list[ChatMachine], journal: Journal) -> str | None:
+    """Have the last member create a claim secret, and return it. Return None if the run has failed for lack of one."""
 
     def nodes_with_request() -> list[int]:
         return [machine.node_id for machine in members if has_request(machine)]
@@ -64,11 +62,32 @@ async def recover_administrator(
         request_claim(members[-1])
     if node_ids := await wait_out(nodes_with_request, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the nodes {node_ids} ignore a request for a claim secret")
+        return None
+    return secret_on(members[-1])
+
+
+async def recover_administrator(
+    members: list[ChatMachine], client: Client, log: CommittedLog, journal: Journal, *, claims_in_session: bool
+) -> None:
+    """On a healthy cluster, check that a new claim secret resets an administrator's password.
+
+    With ``claims_in_session``, also check that this user can log in and present another secret.
+    """
+    if (secret := await _new_secret(members, journal)) is None:
         return
 
     state = log.states[-1]
     username = next(user.username for user in state.chat.users if user.user_id in state.administrators)
     try:
-        await client.redeem_reset_code(username, secret_on(members[-1]), PASSWORD)
+        await client.redeem_reset_code(username, secret, PASSWORD)
     except CLIENT_ERRORS as error:
         journal.fail(LOST_ADMINISTRATION, f"a new claim secret does not reset the password of {username}: {error}")
+        return
+
+    if not claims_in_session or (secret := await _new_secret(members, journal)) is None:
+        return
+    try:
+        session = await client.log_in(username, PASSWORD)
+        await session.claim_administration(secret)
+    except CLIENT_ERRORS as error:
+        journal.fail(LOST_ADMINISTRATION, f"a new claim secret is not accepted from {username}: {error}")

@@ -272,7 +272,9 @@ class ChatClients(Clients):
         await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
         if self._plan.auth == "required" and not liveness_problem:
             members = [self._cluster.machines[node_id] for node_id in self.service.urls]
-            await recover_administrator(members, self.service.client(0), self._log, self._journal)
+            is_proxied = bool(self._plan.options.get("proxies"))  # a second secret takes time, so few plans use one
+            client = self.service.client(0)
+            await recover_administrator(members, client, self._log, self._journal, claims_in_session=is_proxied)
 
     def _dispensable_followers(self) -> list[ChatProcess]:
         """Return the running followers, if the cluster is large enough to go on without one."""
