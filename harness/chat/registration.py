@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import ssl
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -17,14 +18,14 @@ TIMEOUT_S = 60.0
 POLL_S = 0.05
 
 
-def open_registration(urls: Sequence[str], data_dirs: Sequence[Path]) -> None:
+def open_registration(urls: Sequence[str], data_dirs: Sequence[Path], tls: ssl.SSLContext | None = None) -> None:
     """Create the first administrator, who opens registration. Raises ``NodeFailed``, and the errors of a client."""
     claim = trio.run(claim_secret, data_dirs)
     if not claim:
         raise NodeFailed(f"no node wrote a claim secret within {TIMEOUT_S:g} s")
 
     password = secrets.token_urlsafe()
-    with SyncClient(list(urls), timeout_s=TIMEOUT_S) as client:
+    with SyncClient(list(urls), tls=tls, timeout_s=TIMEOUT_S) as client:
         client.register(ADMINISTRATOR, password, join_link=claim)
         administrator = client.log_in(ADMINISTRATOR, password)
         administrator.set_registration(is_open=True)

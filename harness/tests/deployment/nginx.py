@@ -138,7 +138,9 @@ class Nodes:
             yield self
 
     def open_registration(self):
-        open_registration(self.urls, [self._folder / f"data{number}" for number in "123"])
+        tls = self.ca and ssl.create_default_context(cafile=self.ca)
+        urls = [f"{'https' if tls else 'http'}://{address}" for address in self.addresses]  # a name may not resolve
+        open_registration(urls, [self._folder / f"data{number}" for number in "123"], tls)
 
     def _start(self, number):
         command = [*TELEGRAFT, "node", "--config", self._folder / f"{number}.toml"]

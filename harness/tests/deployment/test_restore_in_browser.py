@@ -8,7 +8,9 @@ from contextlib import ExitStack
 import httpx2
 import pytest
 import tomli_w
+import trio
 
+from telegraft.harness.chat.registration import claim_secret
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.programs import program
 
@@ -65,7 +67,8 @@ def test_an_open_page_shows_the_messages_of_the_recovered_cluster(tmp_path):
         http = stack.enter_context(httpx2.Client(timeout=START_TIMEOUT_S))
         processes = {node: start(stack, configs[node]) for node in NODES}
         telegraft("cluster", "health", "--cluster", urls[1], "--wait", START_TIMEOUT_S)
-        call("POST", "/v1/users", LOGIN)
+        claim = trio.run(claim_secret, [tmp_path / "data-1"])
+        call("POST", "/v1/users", LOGIN | {"join_secret": claim})
         http.headers["Authorization"] = f"Bearer {call('POST', '/v1/sessions', LOGIN)['token']}"
         chat = call("POST", "/v1/chats", {"name": "tea"})["chat_id"]
         say("kept")
