@@ -47,6 +47,7 @@ from telegraft.impl.raft.configuration import all_voters
 from telegraft.impl.raft.messages import NOBODY, NodeId
 from telegraft.impl.raft.quorum import has_quorum
 from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.formats import FORMAT
 
 OUTCOMES_KIND = 120
 """The kind of a follower's report. The number is part of the wire format."""
@@ -267,9 +268,12 @@ class Confirmation:
         return any(index > decided_index and indexes.count(index) > 1 for index in indexes)
 
     def _quorum_outcome(self, index: int) -> Outcome | None:
-        for outcome, members in self._members_by_outcome(index).items():
+        for members in self._members_by_outcome(index).values():
             if has_quorum(self._core.configuration, members):
-                return outcome
+                # Their hashes of a frozendict may differ, which only a member of format 12 would not accept.
+                formats = {peer.node_id: peer.format for peer in self._raft.versions.members()}
+                oldest = min(members, key=lambda member: formats.get(member, FORMAT))
+                return self._reports[oldest][index]
         return None
 
     def _members_by_outcome(self, index: int) -> dict[Outcome, list[NodeId]]:

@@ -18,13 +18,14 @@ MISMATCH_ADVICE = (
 STATE_MISMATCH_ADVICE = (
     "Either apply(), restore() or state_digest() has changed, or the version of Python or of a library that they use, "
     "or equal states have different digests. Run the previous code with the previous versions, or make the change "
-    f"depend on context.version; {MANUAL}"
+    f"depend on context.version. To accept this state, use check_results=False; {MANUAL}"
 )
 SNAPSHOT_MISMATCH_ADVICE = (
     "Either restore() or snapshot() loses something, such as a field or the type of a key, or state_digest() has "
     "changed, perhaps with the version of Python or of a library. The snapshot is intact, so correct restore() and "
-    "start again. If the digest has changed on purpose, or the snapshot lacks the data, accept this state: run all "
-    f"nodes with check_results=False until each has taken a backup; {MANUAL}"
+    "start again. If snapshot() was at fault, first try backup_directory() on each node, because one may still have "
+    "all data. To accept this state or a new digest, run all nodes with check_results=False until each has taken a "
+    f"backup; {MANUAL}"
 )
 
 

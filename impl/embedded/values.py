@@ -32,6 +32,8 @@ MAX_DESCRIPTION_LENGTH = 400
 CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.MsgspecError)
 
 _SCALARS = frozenset({type(None), bool, int, str, bytes})
+_SCALARS_WITHOUT_INT = _SCALARS - {int}
+_INTEGERS = range(-(2**63), 2**64)  # those of MessagePack
 _SEQUENCES = (list, tuple)
 _SETS = (set, frozenset)
 _SHORT_ARRAY_HEADERS = [bytes([0x90 + length]) for length in range(16)]
@@ -89,11 +91,14 @@ def fingerprint(value: Any) -> bytes:
 
 def canonical(value: Any, *, sorts_frozendicts: bool = True) -> Canonical:
     """Encode a value for hashing. msgspec could sort only comparable keys, and only in one long call."""
+    if type(value) in _SCALARS_WITHOUT_INT or (type(value) is int and value in _INTEGERS):  # as most results are
+        return Canonical(msgpack.encode(value), False)
+
     encoder = _Encoder(_SCALARS, sorts_frozendicts=sorts_frozendicts)
     try:
         data = encoder.encode(value, 0)
     except OverflowError:  # a state may outgrow the integers of MessagePack
-        encoder = _Encoder(_SCALARS - {int}, sorts_frozendicts=sorts_frozendicts)
+        encoder = _Encoder(_SCALARS_WITHOUT_INT, sorts_frozendicts=sorts_frozendicts)
         data = encoder.encode(value, 0)
     return Canonical(data, encoder.has_frozendict)
 

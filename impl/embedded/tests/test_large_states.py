@@ -61,3 +61,14 @@ async def test_long_capture_fails_no_request_causes_no_election_and_is_followed_
         assert sorted(await retried(cluster.nodes[1].query)) == sorted([1, 2, 3] * 10)
         assert {node.status().term for node in cluster.nodes.values()} == {term}
         assert all(1 <= machine.captures <= 2 for machine in cluster.machines.values())
+
+
+async def test_digest_of_one_node_does_not_hold_its_election_timer(tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{__name__}.CAPTURE_S", 0.2)
+    async with running(tmp_path, machine=Slow) as cluster:
+        follower_id = await cluster.leader() % 3 + 1
+        follower = cluster.nodes[follower_id]
+        await retried(follower.query)
+        cluster.machines[follower_id].is_large = True
+        await follower.digest()
+        assert not follower._member.raft.captures.holds_clock()

@@ -8,7 +8,7 @@ from msgspec import msgpack
 from telegraft.embedded import ReplayMismatch, ResultError
 from telegraft.impl.embedded import sorting, values
 from telegraft.impl.embedded.records import DigestHash, Outcome, Receipt
-from telegraft.impl.embedded.state_hashes import LoggedHash, StateHashes
+from telegraft.impl.embedded.state_hashes import LoggedHash, StateHashes, record_of
 from telegraft.impl.embedded.tests.clusters import Journal, alone, retried, running
 from telegraft.impl.embedded.tests.test_replica import Box, Echo, apply, command, new_command, replica_of
 from telegraft.impl.embedded.values import MAX_VALUE_DEPTH, array_header, canonical, fingerprint, serialize, short_hash
@@ -130,13 +130,22 @@ def test_state_with_a_frozendict_is_not_compared_with_format_12(layout, is_compa
 
 
 @pytest.mark.long
-async def test_results_of_format_12_that_differ_only_in_their_order_are_confirmed(tmp_path, monkeypatch):
-    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 12)
-    async with running(tmp_path, count=2) as cluster:
-        cluster.machines[1].apply = lambda _: FROZEN
-        cluster.machines[2].apply = lambda _: frozendict(a=2, b=1)
-        assert await retried(cluster.nodes[1].execute, 0, request_id="a") == FROZEN
-        assert not cluster.nodes[1]._member.replica.is_format_13
+async def test_results_that_differ_only_in_their_order_are_confirmed_with_the_hash_of_format_12(tmp_path, monkeypatch):
+    def note_receipts(entries):
+        receipts = [record for record in map(record_of, entries) if isinstance(record, Receipt)]
+        logged.extend(outcome.result_hash for receipt in receipts for outcome in receipt.outcomes)
+
+    logged = []
+    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 12)  # as each node's peer sees it
+    async with running(tmp_path, count=2, election_ticks=200) as cluster:
+        leader_id = await cluster.leader()
+        replica = cluster.nodes[leader_id]._member.replica
+        replica.on_batch.append(note_receipts)
+        cluster.machines[leader_id].apply = lambda _: frozendict(a=2, b=1)
+        cluster.machines[3 - leader_id].apply = lambda _: FROZEN
+        assert await retried(cluster.nodes[leader_id].execute, 0, request_id="a") == FROZEN
+    assert set(logged) == {FORMAT_12_HASH}
+    assert not replica.is_format_13
 
 
 @pytest.mark.long

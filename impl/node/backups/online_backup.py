@@ -98,7 +98,7 @@ class OnlineBackups:
         if self.suspicion.is_in_doubt:
             return (
                 f"the state of node {self.config.node_id} differs from that of its peers: ask another node, or stop "
-                "this one and back up its snapshot and log with --config"
+                "this one and back up its snapshot and log with --config, or with backup_directory() if it is embedded"
             )
         if self.snapshots.dispute:
             return (

@@ -291,11 +291,11 @@ class Comparisons:
             return
         self._next_check_s = now_s + ASK_S
         self._started_s = min(self._started_s, now_s)
-        if self.captures.needs_pause:
-            return
 
-        last_s = max(self._full_round_ended_s, self._started_s)
-        if self.driver.core.leader is not None and now_s >= last_s + self._interval_s:
+        due_s = max(self._full_round_ended_s, self._started_s) + self._interval_s
+        if self.captures.postpones(due_s):
+            return
+        if self.driver.core.leader is not None and now_s >= due_s:
             self._ask(_Request(is_full=True, is_abridged=self.application.has_bulk))
         elif self._needs_check and not self.driver.catch_up.backlog and not self._running and self._is_pause_over():
             self._ask(_Request(is_full=True, is_paced=True, is_abridged=self.application.has_bulk))

@@ -116,6 +116,7 @@ class Applier(Generic[M]):
         read_log: Callable[[int, int], Awaitable[Sequence[Entry]]],
         limits: Limits = DEFAULT_LIMITS,
         checks_invariants: bool = False,
+        run_shared: RunBlocking | None = None,
     ) -> None:
         self.machine = machine
         """Other tasks may only read its properties; method calls go through ``between_batches``."""
@@ -123,6 +124,7 @@ class Applier(Generic[M]):
         """Whether to assert the bounds of each batch, which takes another pass over it."""
         self._read_snapshot = read_snapshot  # blocks
         self._run_blocking = run_blocking
+        self._run_shared = run_shared
         self._disk_monitor = disk_monitor
         self._on_applied = on_applied
         self._on_restored = on_restored
@@ -389,9 +391,14 @@ class Applier(Generic[M]):
             length += 1
         return length
 
+    def _worker(self, *, is_shared: bool) -> RunBlocking:
+        """Return the runner for a call. It is *shared* if all members make it at the same log index."""
+        return self._run_shared if is_shared and self._run_shared is not None else self._run_blocking
+
     async def _run_job(self, job: _Job) -> None:
         """Run a job on the worker thread and deliver its result, or release the result if nobody waits any more."""
-        result = await self._run_blocking(job.run, self.machine)
+        run = self._worker(is_shared=job.index > 0)
+        result = await run(job.run, self.machine)
         if job.future.is_open:
             job.future.put((result,))  # wrapped, because the result may be None or an exception
         else:
@@ -442,7 +449,8 @@ class Applier(Generic[M]):
             if (heap is self._queries or not queries) and self._can_apply_inline(entries):
                 replies, query_results = self._apply_and_query(entries, queries)
             else:
-                replies, query_results = await self._run_blocking(self._apply_and_query, entries, queries)
+                run = self._worker(is_shared=bool(entries))
+                replies, query_results = await run(self._apply_and_query, entries, queries)
         except BaseException:
             for waiting in queries:  # put them back for the next attempt
                 heapq.heappush(heap, waiting)

@@ -1,12 +1,13 @@
 """Stops the timeouts of a node while it captures a large state that lives in memory.
 
-To export or hash such a state takes seconds, in which no entry is applied. The user's code may even hold the GIL, and
-so silence the whole node. All members capture after the same entry, so a node that is capturing can assume that its
-peers are too. From the start of a capture until a *grace period* after its end, their silence is *excused*:
+To export or hash such a state takes seconds, in which no entry is applied. That time is *excused*: it does not count
+toward the timeouts of requests.
 
-- A follower's election timer stands still, and so does the leader's clock while no quorum has answered its last
-  heartbeat. For Raft, that is a pause of the process, which is always safe. A lost connection ends it.
-- The time does not count toward the timeouts of requests.
+The user's code may even hold the GIL, and so silence the whole node. Most captures are *shared*: the leader has all
+members capture after the same entry, so a node can assume that its peers are capturing too. They may be slower, so a
+*grace period* after the capture is excused as well. Until it ends, a follower's election timer stands still, and so
+does the leader's clock while no quorum has answered its last heartbeat. For Raft, that is a pause of the process, which
+is always safe. A lost connection ends it.
 
 A capture that is shorter than the interval between heartbeats changes nothing.
 """
@@ -64,19 +65,24 @@ class Captures:
         self._ended = trio.Event()  # set unless a capture is running
         self._ended.set()
         self._started_s = math.inf  # of the running capture
-        self._lost_peers: set[NodeId] = set()  # since the last capture began
+        self._is_shared = False  # whether the running capture is
+        self._lost_peers: set[NodeId] = set()  # since the last shared capture began
 
-        # The excused time is a total, and a last period that does not overlap it and may reach into the future.
+        # The excused time is a total, and the last grace period, which does not overlap it.
         self._earlier_s = 0.0
-        self._period_start_s = 0.0
-        self._period_end_s = 0.0
+        self._grace_start_s = 0.0
+        self._grace_end_s = 0.0
+
+    async def run_shared[T](self, function: Callable[..., T], /, *arguments: Any) -> T:
+        """Run a call that every member makes at this point of the log."""
+        if self._core.leader is not None and self._core.peers:
+            await self._announce_commit()
+        self._lost_peers.clear()
+        self._is_shared = bool(self._core.peers)
+        return await self.run(function, *arguments)
 
     async def run[T](self, function: Callable[..., T], /, *arguments: Any) -> T:
         """Run a call on the state machine's thread."""
-        if self._core.leader is not None and self._core.peers:
-            await self._announce_commit()
-
-        self._lost_peers.clear()
         self._ended = trio.Event()
         self._started_s = current_time()
         try:
@@ -95,11 +101,13 @@ class Captures:
         duration_s = now_s - self._started_s
         if duration_s > self._heartbeat_s:
             self._earlier_s = self._excused_s()
-            self._period_start_s = now_s
-            self._period_end_s = max(self._period_end_s, now_s + min(GRACE_RATIO * duration_s, MAX_GRACE_S))
+            grace_s = min(GRACE_RATIO * duration_s, MAX_GRACE_S) if self._is_shared else 0.0
+            self._grace_start_s = now_s
+            self._grace_end_s = max(self._grace_end_s, now_s + grace_s)
             self.pause_end_s = max(self.pause_end_s, now_s + min(PAUSE_RATIO * duration_s, MAX_PAUSE_S))
         self._last_duration_s = duration_s
         self._started_s = math.inf
+        self._is_shared = False
         self._ended.set()
 
     # --- the excused time --------------------------------------------------------------------------------------------
@@ -112,14 +120,14 @@ class Captures:
     @property
     def _is_excused(self) -> bool:
         now_s = current_time()
-        return now_s < self._period_end_s or (self.is_running and now_s < self._started_s + MAX_EXCUSED_S)
+        return now_s < self._grace_end_s or (self.is_running and now_s < self._started_s + MAX_EXCUSED_S)
 
     def _excused_s(self) -> float:
         """Return the total up to now."""
         now_s = current_time()
-        total_s = self._earlier_s + min(now_s, self._period_end_s) - self._period_start_s
+        total_s = self._earlier_s + min(now_s, self._grace_end_s) - self._grace_start_s
         if self.is_running:
-            since_s = max(self._started_s, self._period_end_s)
+            since_s = max(self._started_s, self._grace_end_s)
             total_s += max(min(now_s, self._started_s + MAX_EXCUSED_S) - since_s, 0.0)
         return total_s
 
@@ -131,7 +139,8 @@ class Captures:
 
     def holds_clock(self) -> bool:
         """Return whether the Raft core must get no ticks now, because it waits for peers that may be capturing."""
-        if not self._is_excused:
+        is_in_grace = current_time() < self._grace_end_s
+        if not is_in_grace and not (self._is_shared and self._is_excused):
             return False
         core = self._core
         if core.leader is None:
@@ -179,7 +188,7 @@ class Captures:
             if deadline <= current_time():
                 raise detached(unknown or failure)
 
-    @property
-    def needs_pause(self) -> bool:
-        """Whether another capture now would take more than a small share of the time."""
-        return self.is_running or current_time() < self.pause_end_s
+    def postpones(self, due_s: float) -> bool:
+        """Return whether a routine capture that is due at this time must wait, so that captures stay a small share."""
+        now_s = current_time()
+        return (self.is_running or now_s < self.pause_end_s) and now_s < due_s + MAX_PAUSE_S

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from telegraft.impl.node import reasons
-from telegraft.impl.node.replication.captures import GRACE_RATIO, MAX_EXCUSED_S, PAUSE_RATIO, Captures
+from telegraft.impl.node.replication.captures import GRACE_RATIO, MAX_EXCUSED_S, MAX_PAUSE_S, PAUSE_RATIO, Captures
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.raft.configuration import initial_configuration
 
@@ -40,7 +40,7 @@ async def test_request_without_an_answer_ends_after_its_timeout_and_the_excused_
     autojump_clock, nursery, capture_s, excused_s
 ):
     captures = captures_of(2)
-    nursery.start_soon(captures.run, trio.sleep, capture_s)
+    nursery.start_soon(captures.run_shared, trio.sleep, capture_s)
     with pytest.raises(NotDone):
         await captures.outlast(time_out, TIMEOUT_S)
     assert trio.current_time() == pytest.approx(TIMEOUT_S + excused_s, abs=0.1)
@@ -48,7 +48,7 @@ async def test_request_without_an_answer_ends_after_its_timeout_and_the_excused_
 
 async def test_earlier_capture_gives_a_request_no_time(autojump_clock):
     captures = captures_of(2)
-    await captures.run(trio.sleep, 1)
+    await captures.run_shared(trio.sleep, 1)
     await trio.sleep_until(100)
     with pytest.raises(NotDone):
         await captures.outlast(time_out, TIMEOUT_S)
@@ -74,7 +74,7 @@ async def test_only_what_a_capture_explains_is_repeated_and_an_unknown_outcome_s
 
     remaining = iter(errors)
     captures = captures_of(2)
-    nursery.start_soon(captures.run, trio.sleep, 20)
+    nursery.start_soon(captures.run_shared, trio.sleep, 20)
     try:
         outcome = await captures.outlast(attempt, TIMEOUT_S)
     except (NotDone, OutcomeUnknown) as error:
@@ -99,7 +99,7 @@ async def test_clock_is_held_only_while_a_connected_peer_may_be_capturing(
     autojump_clock, nursery, leader_id, acked_rounds, lost, is_held
 ):
     captures = captures_of(leader_id, *acked_rounds)
-    nursery.start_soon(captures.run, trio.sleep, 1)
+    nursery.start_soon(captures.run_shared, trio.sleep, 1)
     await trio.sleep(0.01)
     for peer in lost:
         captures.on_loss(peer)
@@ -116,15 +116,35 @@ async def test_leader_sends_heartbeats_first_but_does_not_wait_long_for_answers(
         return trio.current_time()
 
     captures = captures_of(1, 7, 7, send_heartbeats=trio.sleep_forever)
-    assert [await captures.run(started_s) for _ in range(2)] == pytest.approx([0.06, 0.07])
+    assert [await captures.run_shared(started_s) for _ in range(2)] == pytest.approx([0.06, 0.07])
 
 
 async def test_pause_is_a_multiple_of_the_duration(autojump_clock):
     captures = captures_of(2)
-    await captures.run(trio.sleep, 0.05)
-    assert not captures.needs_pause
-    await captures.run(trio.sleep, 1)
+    await captures.run_shared(trio.sleep, 0.05)
+    assert not captures.postpones(0)
+    await captures.run_shared(trio.sleep, 1)
     await trio.sleep(PAUSE_RATIO - 0.1)
-    assert captures.needs_pause
+    assert captures.postpones(0)
     await trio.sleep(0.2)
-    assert not captures.needs_pause
+    assert not captures.postpones(0)
+
+
+async def test_captures_of_one_node_alone_hold_no_clock_and_put_off_no_comparison_for_ever(autojump_clock, nursery):
+    async def poll():
+        while True:
+            await captures.run(trio.sleep, 1)
+            await trio.sleep(1)
+
+    captures = captures_of(2)
+    nursery.start_soon(poll)
+    for time_s in (0.5, 1.5):
+        await trio.sleep_until(time_s)
+        assert not captures.holds_clock()
+    with pytest.raises(NotDone):
+        await captures.outlast(time_out, TIMEOUT_S)
+    assert trio.current_time() < 1.5 + 2 * TIMEOUT_S + 1
+
+    assert captures.postpones(0)
+    await trio.sleep_until(MAX_PAUSE_S)
+    assert not captures.postpones(0)
