@@ -74,7 +74,8 @@ class Service:
         take turns at the ``transports``, which stand for their hosts."""
         self.tls = tls
         rng = None if seed is None else substream(seed, "clients")
-        self._new_client = partial(new_client, credentials=credentials, tls=tls, rng=rng)
+        client_tls = tls if transports[0] is None else None  # a transport has its own
+        self._new_client = partial(new_client, credentials=credentials, tls=client_tls, rng=rng)
         self._transports = transports
         self._lanes = lanes
         self.callers: list[ServiceCaller] = []

@@ -61,7 +61,7 @@ HTTP_BUGS = {
     "http-refusal: no wait": (pressure.write_too_much, Turn.enter, "self._quotas.wait_s", "0.01"),
     "http-refusal: other reason": (pressure.fail_at_each_step, error_mapping.problem_of, ": error.reason}", ": 'a'}"),
     "service-call: stale token": (routes.use_tokens, SessionService.execute, '== "stale"', "is None"),
-    "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=private", ""),
+    "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=body.private", ""),
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
     "service-call: no bot": (pressure.alert_through_webhook, Authenticator._authenticate, '== "webhook"', "is None"),
