@@ -178,7 +178,7 @@ async def test_a_refusal_does_not_quote_a_long_input():
 async def test_allow_lists_every_method_of_the_path(method):
     assert (await failing(method, "/v1/chats")).headers["allow"] == "POST"
     assert (await failing("POST", "/v1/chats/9/members/me")).headers["allow"] == "DELETE, PUT"
-    assert (await failing("POST", "/v1/chats/9/messages/5")).headers["allow"] == "DELETE, PUT"
+    assert (await failing("POST", "/v1/chats/9/messages/5")).headers["allow"] == "PUT"
     assert (await failing("DELETE", "/v1/status")).headers["allow"] == "GET, HEAD"
 
 
