@@ -125,7 +125,7 @@ async def test_node_that_is_too_old_is_not_added(tmp_path, monkeypatch):
     address = f"127.0.0.1:{free_port()}"
     joining = alone(tmp_path / "2", node_id=2, peers={2: address}, bootstrap=False, join=True)
     async with alone(tmp_path / "1", tick_ms=10) as one, joining:
-        with pytest.raises(NotDone, match=r"before 0\.8\.0: upgrade it"):
+        with pytest.raises(NotDone, match=r"before 0\.11\.0: upgrade it"):
             await one.add_member(2, address)
 
 
