@@ -96,12 +96,11 @@ class Claims:
             self._announce()
 
     def _announce(self) -> None:
-        file = shlex.quote(str(self._file))
         log.warning(
             "login is required; create the first administrator",
-            do=f"telegraft auth register NAME --link {file}",
+            do=f"telegraft auth register NAME --link {shlex.quote(str(self._file))}",
             or_for_an_existing_user="export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
-            f"telegraft auth claim {file}",
+            f"telegraft auth claim {shlex.quote(str(self._file))}",
             then_for_users_without_a_password="telegraft auth reset-code USERNAME",
         )
 
