@@ -55,8 +55,9 @@ REJECTIONS: Mapping[str, str] = {
     "new-claim DATA_DIR` creates another.",
     "wrong-reset-code": "The username or the reset code is wrong, or the code has expired, was revoked or was used. "
     "If you used it, log in with the new password; otherwise ask an administrator for a new code.",
-    "registration-closed": "Registration is closed. Ask an administrator for a join link. If there is none yet, a "
-    "node's claim secret serves as the link: `telegraft auth register NAME --link DATA_DIR/first-administrator`.",
+    "registration-closed": "Registration is closed. Ask an administrator for a join link. Until the cluster has "
+    "an administrator, a node's claim secret serves as the link: `telegraft auth register NAME --link "
+    "DATA_DIR/first-administrator`.",
     "invalid-join-link": "This join link is wrong, has expired or was revoked. Ask an administrator for a new one.",
     "too-many-links": f"The cluster has {MAX_JOIN_LINKS} join links. List them with GET /v1/join-links, and revoke one "
     "with DELETE /v1/join-links/<id>.",

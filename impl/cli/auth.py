@@ -571,7 +571,8 @@ async def _id_of(api: NodeApi, username: str) -> str:
 
     found = (await api.request("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
     if not found:
-        raise OperatorError(f"there is no user {username!r}: telegraft auth register {username}")
+        advice = f"telegraft auth register {username}, with --other if you are an administrator"
+        raise OperatorError(f"there is no user {username!r}: {advice}")
     user_id: str = found[0]["user_id"]
     return user_id
 

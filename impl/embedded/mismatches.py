@@ -24,8 +24,8 @@ SNAPSHOT_MISMATCH_ADVICE = (
     "Either restore() or snapshot() loses something, such as a field or the type of a key, or state_digest() has "
     "changed, perhaps with the version of Python or of a library. The snapshot is intact, so correct restore() and "
     "start again. If snapshot() was at fault, first try backup_directory() on each node, because one may still have "
-    "all data. To accept this state or a new digest, run all nodes with check_results=False until each has taken a "
-    f"backup; {MANUAL}"
+    "all data. To accept this state or a new digest, copy the data directories, and run all nodes with "
+    f"check_results=False until each has taken a backup; {MANUAL}"
 )
 
 

@@ -392,7 +392,8 @@ class Replica:
         log.warning(
             "the restored state has another state_digest() than its snapshot, which check_results=False accepts",
             index=state.applied_index,
-            do="if this is intended, take a backup on this node; otherwise stop it before its next snapshot",
+            do="if this is intended, take a backup on this node. Otherwise kill the process, because leaving the "
+            "node's block can take a snapshot, which makes the loss permanent",
         )
 
     def digest(self) -> str:

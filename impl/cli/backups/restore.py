@@ -42,12 +42,12 @@ from telegraft.impl.storage.snapshots import SnapshotStore
 
 TOKENS_ENDED = (
     "All sessions and API tokens have ended: everyone must log in again, and webhooks, backup tokens and other API "
-    "tokens must be made again."
+    "tokens must be made again. Join links and reset codes have ended too, and registration is closed."
 )
 
 TOKENS_KEPT = (
     "Sessions and API tokens are kept, including any that were revoked after the backup. Pass --keep-tokens for every "
-    "member."
+    "member. Join links and reset codes have ended, and registration is closed."
 )
 
 

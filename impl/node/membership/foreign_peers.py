@@ -31,7 +31,8 @@ SEPARATE_ADVICE = (
     "the two nodes come from different bootstraps or restores, and their data cannot be merged. Decide which cluster "
     "to keep. Stop each node of the other one and move its data directory away; to use it again: telegraft member "
     "remove (if it is listed), telegraft init --join, telegraft node, telegraft member add. A node that "
-    "was left out of a recovery needs only `telegraft recover` with the same file"
+    "was left out of a recovery, or got another choice of --keep-tokens, needs only `telegraft recover` with the same "
+    "file and options"
 )
 
 SUPERSEDED_DETAIL = "another data directory has superseded this one, which comes from a second bootstrap or restore"

@@ -16,7 +16,7 @@ export function verbatimField(label, properties, max) {
   return Object.assign(field(label, input, max), { read: () => input.value.trim() });
 }
 
-export const CLAIM_ADVICE = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
+export const CLAIM_ADVICE = "Paste the contents of the file first-administrator, from the data directory of any node. The node's log shows its path.";
 
 export function claimField(properties) {
   return verbatimField("Claim secret", { type: "password", ...properties }, 200);
