@@ -490,14 +490,6 @@ def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tu
             yield ["action", name, *location], message
     yield from _constants_in_requests(service)
 
-    if service.protocol is None and uses_steps(str(content)):
-        owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
-        for owner, keys in owners.items():
-            for table, entries in (("environment", keys.environment), ("files", keys.files)):
-                if entries.get("protocol", "").endswith(".py"):
-                    message = f"`protocol` belongs to [{table}] here, so no steps would be checked"
-                    yield [*owner, table, "protocol"], f"{message}. Put it before the first table"
-
 
 def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     for key in (LOAD, "check", "digest", *ACTION_KEYS):

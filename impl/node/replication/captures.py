@@ -115,7 +115,7 @@ class Captures:
     @property
     def is_running(self) -> bool:
         """Whether a capture is running, and has turned out to be long."""
-        return current_time() - self._started_s > self._heartbeat_s
+        return self._started_s < math.inf and current_time() - self._started_s > self._heartbeat_s
 
     @property
     def _is_excused(self) -> bool:

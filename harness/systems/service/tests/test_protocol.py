@@ -58,10 +58,9 @@ def test_steps_is_a_variable_only_with_a_protocol(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("table", ["environment", "files", "tier.db.environment"])
-def test_protocol_stays_a_free_name_in_tables(tmp_path, table):
+def test_protocol_in_a_table_is_refused(tmp_path, table):
     text = f'command = ["true", "$steps"]\n[tier.db]\ncommand = "true"\n[{table}]\n'
-    assert not load(tmp_path, text + 'protocol = "tcp"').warnings
-    with pytest.raises(ConfigError, match="no steps would be checked"):
+    with pytest.raises(ConfigError, match="`protocol` must come before"):
         load(tmp_path, text + PROTOCOL)
 
 
