@@ -244,7 +244,7 @@ def set_password(
         bool, typer.Option("--reset", help="Reset the password as an administrator, without the old one.")
     ] = False,
 ) -> None:
-    """Set or change a user's password. This ends all of the user's sessions.
+    """Set or change a user's password.
 
     This ends the user's sessions and API tokens, and the reset codes and join links that the user issued.
     Without --reset, piped input needs two lines: the old password, which is empty if there is none, and the new one.

@@ -322,7 +322,7 @@ def write_account(
             return sessions.with_reset_code(state, command.user_id, command.secret, UNKNOWN_ISSUER), reply
         case SetAdministrator():
             return with_old_reset_codes(state, changed), reply
-        case CloseAccount() if reason is None and chat.user_exists(state.chat, command.user_id):
+        case CloseAccount() if reason is None:
             return close_account(state, command, step_limit, rules_version)
         case EndOtherSessions() if reason is None:
             return sessions.remove_other_sessions(state, command.actor, session_id), reply
@@ -337,6 +337,9 @@ def write_account(
 
 def close_account(state: State, command: CloseAccount, limit: int, rules_version: int) -> tuple[State, Reply]:
     """Close an account without putting its user out, whoever the actor is."""
+    if not chat.user_exists(state.chat, command.user_id):
+        return state, Done()
+
     changed, reply = accounts.delete_account(state, command, limit)
     if rules_version < RULES_V7:
         changed = with_old_reset_codes(state, changed)

@@ -161,7 +161,7 @@ def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     An invitation adds a pair, and putting a user out drops the pairs in which that user is the inviter.
     """
     name, actor, user = action
-    if _puts_out(before, action):
+    if action.name in PUTTING_OUT:
         return frozenset((invitee, inviter) for invitee, inviter in before.told_by if inviter != user)
     if name != "Invite":
         return before.told_by
@@ -172,11 +172,6 @@ def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
         # The user could already join. Record that right as a self-invitation, which outlasts that of the actor.
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
-
-
-def _puts_out(before: State, action: Action) -> bool:
-    is_closed_already = action.name == "CloseOther" and action.user not in before.accounts
-    return action.name in PUTTING_OUT and not is_closed_already
 
 
 def _told_after_withdrawal(after: State, invitee: int) -> str:
@@ -205,7 +200,7 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
         return _told_to_subject(before, action, reply, after, user)
 
     told = before.told[user - 1]
-    if _puts_out(before, action) and told == INVITED:
+    if action.name in PUTTING_OUT and told == INVITED:
         return _told_after_withdrawal(after, user)
     return told
 

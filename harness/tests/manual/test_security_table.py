@@ -198,6 +198,15 @@ EVENTS = {
     ("ban", "after leaving"): requests(LEAVE, *BAN),
     ("own closing", "of a member"): requests(("bob", "PUT /v1/users/me/closed", {"password": PASSWORD})),
     ("closing by an administrator", "of a member"): requests(CLOSE),
+    ("closing by an administrator", "after the own"): requests(
+        ("bob", "PUT /v1/users/me/closed", {"password": PASSWORD}), CLOSE
+    ),
+    ("closing by an administrator", "of a former member without any right"): requests(
+        ("ann", "DELETE /v1/chats/{tea}/invitations/{cat}"),
+        LEAVE,
+        ("ann", "DELETE /v1/chats/{tea}/invitations/{bob}"),
+        CLOSE,
+    ),
     ("closing by an administrator", "after leaving"): requests(LEAVE, CLOSE),
     ("restore", "by default"): Team.restore,
     ("restore", "--keep-tokens"): partial(Team.restore, keep_tokens=True),

@@ -36,6 +36,18 @@ def is_involved(state: State, chat_id: int, user_id: int) -> bool:
     return bool(sent_invitations(state, user_id, limit=1, only_chat=chat_id))
 
 
+def has_departed(state: State, chat_id: int, user_id: int) -> bool:
+    """Return whether the user has ever left the chat, or was removed from it."""
+    state.cache.flush_readable()
+    select = """
+        SELECT 1 FROM messages INDEXED BY joins_and_leaves WHERE chat_id = :chat AND author = :user AND kind = 'leave'
+        UNION ALL SELECT 1 FROM messages INDEXED BY moved
+        WHERE chat_id = :chat AND text = :text AND kind IN ('remove', 'direct') AND kind != 'direct'
+    """
+    arguments = {"chat": chat_id, "user": user_id, "text": str(user_id)}
+    return state.database.conn.execute(f"{select} LIMIT 1", arguments).fetchone() is not None
+
+
 def is_invited(state: State, chat_id: int, user_id: int) -> bool:
     return _has_row(state, "invitations", chat_id, user_id)
 

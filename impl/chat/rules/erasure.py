@@ -54,12 +54,13 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
         return Rejected("password-changed", 0)
     if accounts.load_administrators(state) == {user_id}:
         return Rejected("last-administrator", 0)
+
+    # This comes first, because the user may have closed the account to forestall it.
+    is_put_out = command.actor != user_id and state.rules_version >= commands.RULES_V11
+    if is_put_out and storable(user_id) == user_id and not _put_out(state, user_id):
+        return commands.DoneInPart(0)
     if not user_exists(state, user_id):
         return Done()
-
-    is_put_out = command.actor != user_id and state.rules_version >= commands.RULES_V11
-    if is_put_out and not _put_out(state, user_id):
-        return commands.DoneInPart(0)
 
     is_finished = _remove_account(state, progress, user_id, command.proposed_id)
     if not is_finished:
@@ -69,9 +70,16 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
 
 
 def _put_out(state: State, user_id: int) -> bool:
-    """Do to links and invitations what a removal of the user from every chat would do. Return whether that is done."""
+    """Take the user's present and former private chats out of all links, and withdraw the invitations that it sent.
+
+    Return whether that is done.
+    """
     # Links come first, because a sent invitation may be all that involves the user in a chat.
-    involving = [chat_id for chat_id in admission.linked_chats(state) if admission.is_involved(state, chat_id, user_id)]
+    involving = [
+        chat_id
+        for chat_id in admission.linked_chats(state)
+        if admission.is_involved(state, chat_id, user_id) or admission.has_departed(state, chat_id, user_id)
+    ]
     admission.withdraw_from_links(state, *involving)
     return chats.withdraw_invitations(state, user_id)
 

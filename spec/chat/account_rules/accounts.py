@@ -328,13 +328,13 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
         return state, Rejected("password-changed", 0)
     if state.administrators == {user_id}:
         return state, Rejected("last-administrator", 0)
-    if not chat.user_exists(state.chat, user_id):
-        return state, Done()
 
-    if command.actor != user_id:
+    if command.actor != user_id:  # even if the user has forestalled this by closing the account
         state, is_finished = put_out(state, user_id, limit)
         if not is_finished:
             return state, DoneInPart(0)
+    if not chat.user_exists(state.chat, user_id):
+        return state, Done()
 
     changed, reply = delete_account(state, command, limit)
     for subject in state.chat.chats:

@@ -61,11 +61,15 @@ def units_to_erase(message: Message, files: Sequence[FileRecord] = ()) -> int:
 
 
 def put_out(state: State, user_id: int, limit: int) -> tuple[State, bool]:
-    """Do to links and invitations what a removal of the user from every chat would do.
+    """Take the user's present and former private chats out of all links, and withdraw the invitations that it sent.
 
     Links are few, so only the withdrawals count toward ``limit``. Return the new state and whether all are done.
     """
-    involving = [subject for subject in state.chat.chats if chat.is_involved(subject, user_id)]
+    involving = [
+        subject
+        for subject in state.chat.chats
+        if chat.is_involved(subject, user_id) or user_id in map(chat.departing_user, subject.messages)
+    ]
     for subject in involving:
         state = join_links.without_private_chat(state, subject)
 

@@ -60,7 +60,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
 class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
     """Mark a session as recently used, so that it does not expire while it sends only queries.
 
-    Without a session, it is the entry with which a leader advances log time, or adopts new rules.
+    Without a session, it is the entry with which a leader advances log time.
     """
 
     session_id: int

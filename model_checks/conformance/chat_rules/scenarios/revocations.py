@@ -71,6 +71,7 @@ def putting_out(driver: Driver, rules_version: int) -> None:
         member,
         [*member, leave],
         [*member, chat.Manage(ann, 0, "", "remove", bob)],
+        [*member, leave, chat.Manage(ann, 0, "", "uninvite", bob)],
         [*member, *invitations, chat.Invite(ann, 0, "", eve)],
         [*member, *invitations, leave, chat.Manage(ann, 0, "", "uninvite", bob)],
         [*member, leave, member[0]],  # the chat remembers an ``OWN_RIGHT``, which a removal of that id must keep
@@ -88,7 +89,9 @@ def putting_out(driver: Driver, rules_version: int) -> None:
     as_ann = partial(InSession, driver.make_administrator(ann))
     driver.do(as_ann(account.CreateJoinLink(ann, "secret", "team", tuple(reversed(chats)), chat.RETENTION_MS)))
 
-    endings = [[as_ann(account.CloseAccount(ann, bob, ""))], [as_bob(account.CloseAccount(bob, bob, PASSWORD))]]
+    closing = as_ann(account.CloseAccount(ann, bob, ""))
+    own_closing = as_bob(account.CloseAccount(bob, bob, PASSWORD))
+    endings = [[closing], [own_closing], [own_closing, closing]]
     for kind, user in (("remove", bob), ("ban", bob), ("remove", chat.OWN_RIGHT)):
         endings.append([as_ann(chat.Manage(ann, chat_id, "out", kind, user)) for chat_id in chats])
     for ending, step_limit in product(endings, (0, 2 * WITHDRAWAL_UNITS)):
