@@ -61,7 +61,7 @@ async def changes(group):
     yield await group.ask("PUT", message + "1", text="hello")
     yield await group.ask("PUT", message + "2", text="hallo", kind="edit", about=2)
     yield await group.ask("PUT", message + "3", text="+", kind="react", about=2)
-    yield await group.ask("DELETE", message + "2")
+    yield await group.ask("DELETE", "/v1/chats/{chat}/messages-by-seq/2")
     yield await group.ask("PUT", "/v1/chats/{chat}/members/me", by="bob")
     one = {"chat_id": group.named["chat"], "txn_id": "4", "text": "a"}
     yield await group.ask("POST", "/v1/messages", messages=[one])
