@@ -336,7 +336,7 @@ def write_account(
 
 
 def close_account(state: State, command: CloseAccount, limit: int, rules_version: int) -> tuple[State, Reply]:
-    """Close an account without putting its user out, whoever the actor is."""
+    """Close an account, and keep the links to its chats and the invitations that it sent."""
     if not chat.user_exists(state.chat, command.user_id):
         return state, Done()
 

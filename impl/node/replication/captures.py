@@ -65,7 +65,7 @@ class Captures:
         self._ended = trio.Event()  # set unless a capture is running
         self._ended.set()
         self._started_s = math.inf  # of the running capture
-        self._is_shared = False  # whether the running capture is
+        self._is_shared = False  # of the running capture
         self._lost_peers: set[NodeId] = set()  # since the last shared capture began
 
         # The excused time is a total, and the last grace period, which does not overlap it.
