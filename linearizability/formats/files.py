@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
@@ -14,6 +14,12 @@ from linearizability.history import HistoryError
 
 HEAD_BYTES = 64 * 1024
 """Bytes used to detect the format. A log may start with many lines that are not operations."""
+
+BATCH_BYTES = 64 * 1024
+"""The lines that are parsed together. Their records fit the processor's cache."""
+
+MAX_LINE_BYTES = 256 * 1024**2
+"""A line is held in memory as a whole. This includes its newline, and allows an array of millions of records."""
 
 GZIP_MAGIC = b"\x1f\x8b"
 
@@ -28,11 +34,11 @@ KEEP_DAMAGE = "surrogateescape"
 def open_history(path: Path) -> Iterator[IO[bytes]]:
     """Open a file or pipe as seekable UTF-8, handling gzip, byte-order marks, UTF-16 and CR line endings.
 
-    Raise ``HistoryError`` for corrupt gzip or UTF-16, and ``OSError`` if the file cannot be read.
+    Raise ``HistoryError`` for corrupt gzip or UTF-16, or too long a line, and ``OSError`` if the file cannot be read.
     """
     try:
         with path.open("rb") as raw, ExitStack() as stack:
-            file: IO[bytes] = raw if raw.seekable() else BytesIO(raw.read())
+            file = raw if raw.seekable() else _in_memory(batch for _, batch, _ in batches(raw, b"\n", str(path)))
             if _head(file).startswith(GZIP_MAGIC):
                 file = stack.enter_context(_decompressed(file, path))
             head = _head(file)
@@ -41,9 +47,7 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
             if encoding != "utf-8" or has_cr_endings:  # otherwise, the readers are faster on the file's own bytes
                 newline = None if has_cr_endings else "\n"
                 lines = stack.enter_context(TextIOWrapper(file, encoding, KEEP_DAMAGE, newline))
-                file = BytesIO()
-                file.writelines(line.encode("utf-8", KEEP_DAMAGE) for line in lines)
-                file.seek(0)
+                file = _in_memory(text.encode("utf-8", KEEP_DAMAGE) for _, text, _ in batches(lines, "\n", str(path)))
             yield file
     except UnicodeError as error:
         fault = f"the file begins like {encoding.upper()}, but is damaged or binary: {error}"
@@ -60,6 +64,41 @@ def _decompressed(file: IO[bytes], path: Path) -> Iterator[IO[bytes]]:
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:
         advice = "It may have been truncated: copy or record it again"
         raise HistoryError(f"the compressed file is corrupt: {error}", source=str(path), advice=advice) from None
+
+
+def _in_memory(parts: Iterable[bytes]) -> IO[bytes]:
+    file = BytesIO()
+    file.writelines(parts)
+    file.seek(0)
+    return file
+
+
+def batches[Text: (str, bytes)](file: IO[Text], newline: Text, source: str) -> Iterator[tuple[int, Text, int]]:
+    """Yield the rest of a file in batches of whole lines, each between its first line's number and its newlines' count.
+
+    Raise ``HistoryError`` for a line that exceeds ``MAX_LINE_BYTES``.
+    """
+    first_line = 1
+    while start := file.read(BATCH_BYTES):
+        newlines = len(start) - len(start.replace(newline, newline[:0]))  # twice as fast as ``count``
+        begun = len(start) - start.rfind(newline) - 1
+        end = file.readline(MAX_LINE_BYTES - begun + 1)
+        if begun + len(end) > MAX_LINE_BYTES:
+            raise long_line_error(source, first_line + newlines)
+
+        if end.endswith(newline):
+            newlines += 1
+        yield first_line, start + end, newlines
+        first_line += newlines
+
+
+def long_line_error(source: str, line: int) -> HistoryError:
+    return HistoryError(
+        f"the line is longer than {MAX_LINE_BYTES // 1024**2} MiB",
+        source=source,
+        line=line,
+        advice="Write one record per line. If a crash has left zeros or other damage at the end, remove them",
+    )
 
 
 def numbered_lines(

@@ -42,7 +42,7 @@ from linearizability.formats.fields import (
     key_as_detail,
     unknown_suffix,
 )
-from linearizability.formats.files import encoding_error, numbered_lines, open_history, stored_bytes
+from linearizability.formats.files import batches, encoding_error, numbered_lines, open_history, stored_bytes
 from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
 from linearizability.history import (
     FAIL,
@@ -90,9 +90,6 @@ UNITS = {"index": "", "time": ", in nanoseconds"}
 
 MONOTONIC_CLOCK = "A process makes one call at a time: take all instants from one monotonic clock"
 MIXED_UP = "The recorder mixed up two calls: fix it and record again"
-
-BATCH_BYTES = 64 * 1024
-"""The lines that are parsed together. Their records fit the processor's cache."""
 
 MANY_RECORDS = 50_000
 """From this size on, reading bypasses the young generations of the garbage collector. That also restarts its counters,
@@ -708,12 +705,9 @@ def read_stream(
     reader = new_reader(source)
     reader.moves_keys = moves_keys
     reader.expected_bytes = stored_bytes(file)
-    first_line = 1
-    while batch := file.read(BATCH_BYTES) + file.readline():
+    for first_line, batch, newlines in batches(file, b"\n", source):
         reader.expects_long_lists = may_have_long_lists(batch)
-        newlines = len(batch) - len(batch.replace(b"\n", b""))  # twice as fast as ``count``
         reader._take_batch(first_line, batch, newlines)
-        first_line += newlines
 
     reader.finish()
     reader.reject_renamed_fields()

@@ -22,7 +22,7 @@ from linearizability import formats
 from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
 from linearizability.formats import FORMATS, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
-from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, MARK_BYTES
+from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, MARK_BYTES, MAX_LINE_BYTES, long_line_error
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import MAX_CONFIGURATIONS, Limits
@@ -275,7 +275,7 @@ class Tail:
         self.source = str(path)
         self._file = path.open("rb")
         self._reader: RecordReader | None = FORMATS[format].reader(self.source) if format is not None else None
-        self._buffer = b""
+        self._buffer = bytearray()
         self.offset = 0  # bytes
         self._line = 0
         self._prepare = prepare
@@ -328,7 +328,8 @@ class Tail:
                     source=self.source,
                     advice="Check it without --follow once it is complete",
                 )
-            self._buffer = self._buffer.removeprefix(codecs.BOM_UTF8)
+            if self._buffer.startswith(codecs.BOM_UTF8):
+                del self._buffer[: len(codecs.BOM_UTF8)]
         if self._reader is None:
             head = self._buffer[: self._buffer.rfind(b"\n") + 1].decode("utf-8", errors="replace")
             name = recognised(head[:HEAD_BYTES])
@@ -337,13 +338,19 @@ class Tail:
                     raise unknown_format(None, self.source)
                 return
             self._reader = FORMATS[name].reader(self.source)
+        first_end = self._buffer.find(b"\n")
+        if (len(self._buffer) if first_end < 0 else first_end + 1) > MAX_LINE_BYTES:
+            raise long_line_error(self.source, self._line + 1)
+        if first_end < 0:
+            return
+
         *complete, self._buffer = self._buffer.split(b"\n")
         for raw in complete:
             self._line += 1
             try:
                 text = raw.decode("utf-8") + "\n"
             except UnicodeDecodeError as error:
-                text = self._reader.decode_damaged(self._line, raw, error.start) + "\n"
+                text = self._reader.decode_damaged(self._line, bytes(raw), error.start) + "\n"
             operations = self._reader.take(self._line, text)
             if self._reader.first_uninvoked is not None:  # following needs real time
                 raise self._reader.first_uninvoked

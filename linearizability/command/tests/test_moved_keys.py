@@ -13,7 +13,7 @@ import pytest
 
 from linearizability import formats
 from linearizability.__main__ import main
-from linearizability.formats import jsonl, reader
+from linearizability.formats import files, jsonl
 from linearizability.formats.tests.random_records import random_text
 from linearizability.key_places import MovedHistory
 
@@ -69,7 +69,7 @@ def test_whole_numbers_with_a_point_are_recognized_as_keys(tmp_path):
 @pytest.mark.parametrize("encode", [bytes, gzip.compress])
 @pytest.mark.parametrize(("reply", "code"), [([1.0, 5], 0), ([1.0, 4], 1), ([2, 5], 2), (5, 2)])
 def test_a_pipe_with_a_late_unusual_reply_is_checked_as_recorded(tmp_path, monkeypatch, encode, reply, code):
-    monkeypatch.setattr(reader, "BATCH_BYTES", 600)
+    monkeypatch.setattr(files, "BATCH_BYTES", 600)
     monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
     path = tmp_path / "history.jsonl"
     usual = [("write", [1, 5], None), ("write", [2, 4], None), ("read", [1, None], [1, 5])]

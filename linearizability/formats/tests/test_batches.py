@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from linearizability import HistoryError
-from linearizability.formats import jsonl, reader, typed_records
+from linearizability.formats import files, jsonl, typed_records
 
 RECORD = '{"process": %d, "type": "invoke", "f": "write", "value": %s}'
 
@@ -15,7 +15,7 @@ LINES = [*(RECORD % (99, value) for value in VALUES), "", "7", RECORD % (98, 1) 
 
 @pytest.fixture(params=["msgspec", "standard library"])
 def decoder(request, monkeypatch):
-    monkeypatch.setattr(reader, "BATCH_BYTES", 300)
+    monkeypatch.setattr(files, "BATCH_BYTES", 300)
     monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
     if request.param != "msgspec":
         monkeypatch.setitem(sys.modules, "msgspec.json", None)

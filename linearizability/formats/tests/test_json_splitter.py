@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from linearizability import HistoryError
-from linearizability.formats import json_splitter, jsonl, reader
+from linearizability.formats import files, json_splitter, jsonl, reader
 from linearizability.formats.tests.random_records import random_text
 from linearizability.formats.tests.test_batches import decoder  # noqa: F401 (a fixture)
 
@@ -129,7 +129,7 @@ def test_few_records_of_a_long_file_are_decoded_singly_or_take_the_general_path(
     add = jsonl.Reader._add_of_client
     monkeypatch.setattr(json_splitter.Splitter, "_note_opening", lambda *arguments: singly.append(note(*arguments)))
     monkeypatch.setattr(jsonl.Reader, "_add_of_client", lambda *arguments: general.append(add(*arguments)))
-    monkeypatch.setattr(reader, "BATCH_BYTES", 10_000)
+    monkeypatch.setattr(files, "BATCH_BYTES", 10_000)
     monkeypatch.setattr(jsonl, "PIECE_CHARACTERS", 20_000)
     monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
     monkeypatch.setitem(LAYOUTS, "indented", (200, *LAYOUTS["indented"][1:]))
@@ -146,7 +146,7 @@ def test_a_long_record_is_decoded_only_a_few_times(monkeypatch, read):
     tries = []
     decode = jsonl._DECODER.raw_decode
     monkeypatch.setattr(jsonl._DECODER, "raw_decode", lambda text, idx: tries.append(idx) or decode(text, idx))
-    monkeypatch.setattr(reader, "BATCH_BYTES", 100)
+    monkeypatch.setattr(files, "BATCH_BYTES", 100)
     record = {"process": "nemesis", "type": "info", "f": "kill", "value": [{"node": 1}] * 1_000}
     assert read(written([record], "indented")[0]).records == 1
     assert len(tries) < 15

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from linearizability import HistoryError
-from linearizability.formats import jsonl, reader
+from linearizability.formats import files, jsonl, reader
 from linearizability.formats.reader import NotPairs
 from linearizability.formats.tests.random_records import random_text
 from linearizability.history import validated
@@ -27,7 +27,7 @@ def outcome(text, moves_keys):
 @pytest.mark.long
 @pytest.mark.parametrize("moves_keys", [False, True])
 def test_typed_records_give_the_same_history_or_error(monkeypatch, moves_keys):
-    monkeypatch.setattr(reader, "BATCH_BYTES", 600)
+    monkeypatch.setattr(files, "BATCH_BYTES", 600)
     texts = [random_text(Random(seed), key_field=seed % 2 and not moves_keys) for seed in SEEDS]
     expected = [outcome(text, moves_keys) for text in texts]
 
@@ -42,7 +42,7 @@ def test_few_records_of_a_long_file_take_the_general_path(monkeypatch, more, mov
     general = []
     add = jsonl.Reader._add_of_client
     monkeypatch.setattr(jsonl.Reader, "_add_of_client", lambda *arguments: general.append(add(*arguments)))
-    monkeypatch.setattr(reader, "BATCH_BYTES", 3_000)
+    monkeypatch.setattr(files, "BATCH_BYTES", 3_000)
     monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
 
     lines = [f'{{"process": 0, "type": "{kind}", "f": "write", "value": [0, 1]{more}}}\n' for kind in ("invoke", "ok")]
