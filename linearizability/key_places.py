@@ -25,6 +25,7 @@ from typing import Any
 
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, rewrite
 from linearizability.values import as_key, equal, literal
+from linearizability.values.maps import MAP_TYPES
 
 ABSENT = object()
 """Stands for a key or a field that was not recorded, since null is a value."""
@@ -109,7 +110,7 @@ class Field(KeyPlace):
         return f"field {literal(self.name)}"
 
     def split(self, value: Any) -> tuple[Any, Any]:
-        if not isinstance(value, dict) or self.name not in value:
+        if not isinstance(value, MAP_TYPES) or self.name not in value:
             return ABSENT, value
         rest = dict(value)
         key = rest.pop(self.name)
@@ -143,7 +144,7 @@ class Position(KeyPlace):
 
 class _OnlyField(KeyPlace):
     def split(self, value: Any) -> tuple[Any, Any]:
-        return next(iter(value.items())) if isinstance(value, dict) and len(value) == 1 else (ABSENT, value)
+        return next(iter(value.items())) if isinstance(value, MAP_TYPES) and len(value) == 1 else (ABSENT, value)
 
 
 class _WholeValue(KeyPlace):
@@ -156,7 +157,7 @@ class _Store(KeyPlace):
         f, value = op.input
         if op.key is not None:
             return op.key, None if f in KEY_ONLY else value
-        if isinstance(value, dict) and "key" in value and (f in KEY_ONLY or "value" in value):
+        if isinstance(value, MAP_TYPES) and "key" in value and (f in KEY_ONLY or "value" in value):
             return value["key"], value.get("value")
         if f in KEY_ONLY:
             return value, None
@@ -185,13 +186,13 @@ def values_have_keys(operations: Sequence[Operation]) -> bool:
 
 
 def _is_keyed_request(f: str, value: Any) -> bool:
-    return f in ("get", "put", "delete", "put_if_absent") or isinstance(value, dict)
+    return f in ("get", "put", "delete", "put_if_absent") or isinstance(value, MAP_TYPES)
 
 
 def _has_own_key(f: str, value: Any) -> bool:
     if f in KEY_ONLY:
         return value is not None
-    return "key" in value if isinstance(value, dict) else isinstance(value, list | tuple) and len(value) == 2
+    return "key" in value if isinstance(value, MAP_TYPES) else isinstance(value, list | tuple) and len(value) == 2
 
 
 class MovedHistory(History):

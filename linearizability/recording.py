@@ -21,6 +21,7 @@ import asyncio
 import inspect
 import sys
 import threading
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -32,6 +33,7 @@ from linearizability.model import Model
 from linearizability.models import find
 from linearizability.shared_output.streams import displayed
 from linearizability.values import is_initial
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict, describe_check
 
 T = TypeVar("T")
@@ -251,8 +253,8 @@ def _reply(found: Any, call: Callable[..., Any]) -> Any:
 def copied(value: Any) -> Any:
     """Return a deep copy of lists, dictionaries, sets and tuples. Other objects are shared."""
     kind = type(value)
-    if kind is dict:
-        return {key: copied(field) for key, field in value.items()}
+    if kind in MAP_TYPES:
+        return kind({key: copied(field) for key, field in value.items()})
     if kind in (list, tuple, set, frozenset):
         return kind(copied(element) for element in value)
     return bytes(value) if kind is bytearray else value
@@ -262,7 +264,7 @@ def _request_value(call: Callable[..., Any], args: tuple[Any, ...], named: dict[
     """Return a call's arguments as one value. Keyword arguments become positional where possible, for uniformity."""
     if named:
         with suppress(TypeError, ValueError):  # wrong arguments, which the call itself reports, or no known signature
-            bound = inspect.signature(call).bind(*args, **named)
+            bound = inspect.signature(call, annotation_format=Format.FORWARDREF).bind(*args, **named)
             args = bound.args
             named = bound.kwargs
     parts = (*args, named) if named else args

@@ -27,6 +27,7 @@ from linearizability.root_causes.failing_part import conflict_of, failing_part
 from linearizability.root_causes.trials import Trials, up_to_conflict
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
 
 MAX_OPTION_CHARACTERS = 1_000
@@ -141,7 +142,7 @@ def _json_form(value: Any) -> Any:
         return _json_form(value.value)
     if isinstance(value, Keyword):
         return value.name
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return {field_name(name): _json_form(field) for name, field in value.items()}
     if isinstance(value, set | frozenset):
         value = sorted_for_display(value)

@@ -17,6 +17,7 @@ from linearizability.log.claims import NO_BOUND, key_of, keys_of
 from linearizability.log.contradictions import contradiction
 from linearizability.log.operations import claims_of, messages_read, window_of
 from linearizability.log.solver import Solution, order_of, solve
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict
 
 METHOD = "log"
@@ -110,7 +111,7 @@ class MutableLog:
         return self.messages[start - 1 : end] == keys_of(messages)
 
     def _append_if(self, expected: int, message: Any, output: Any, length: int) -> bool:
-        if isinstance(output, dict):
+        if isinstance(output, MAP_TYPES):
             return length != expected and output["refused"] in (None, length)
         if length != expected:
             return output is UNKNOWN

@@ -26,6 +26,7 @@ from linearizability.search import Engine
 from linearizability.search.state_table import distinct, is_unchanged
 from linearizability.search.step_cache import Steps
 from linearizability.subclass_overrides import looks_ahead
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict
 
 WATCHED_STEPS = 30
@@ -60,7 +61,7 @@ def contents(state: Any) -> list[object]:
 
 def _parts_of(value: Any) -> Iterable[Any]:
     """Return what determines a value. A class with its own equality decides that itself, and may keep caches."""
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return chain([len(value)], chain.from_iterable(value.items()))
     if isinstance(value, tuple | list | set | frozenset | deque | bytearray):
         return chain([len(value)], value)
@@ -210,8 +211,8 @@ class _LenientTuple(_Lenient, tuple[Any, ...]):
 
 
 def _lenient(value: Any) -> Any:
-    if type(value) is dict:
-        return {name: _lenient(field) for name, field in value.items()}
+    if type(value) in MAP_TYPES:
+        return type(value)({name: _lenient(field) for name, field in value.items()})
     if type(value) is list:
         return _LenientList(map(_lenient, value))
     return _LenientTuple(map(_lenient, value)) if type(value) is tuple else value

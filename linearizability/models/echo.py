@@ -14,6 +14,7 @@ from linearizability.limits import ticking
 from linearizability.model import Model
 from linearizability.models.operation_parsing import parse_request
 from linearizability.values import equal, field_name, name_operation
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import AnomalyExample, Decision, Verdict
 
 ECHO = "echo"
@@ -64,6 +65,6 @@ class Echo(Model[None]):
 def _is_echo(payload: Any, reply: Any) -> bool:
     if equal(reply, payload):
         return True
-    if not isinstance(reply, dict):
+    if not isinstance(reply, MAP_TYPES):
         return False
     return any(field_name(name) == ECHO and equal(value, payload) for name, value in reply.items())

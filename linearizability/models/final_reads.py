@@ -24,6 +24,7 @@ from linearizability.limits import ticking
 from linearizability.model import INITIAL
 from linearizability.models.operation_parsing import parse_request
 from linearizability.values import as_key
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Decision, Verdict
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
@@ -99,7 +100,7 @@ def _node_of(read: Operation) -> Hashable:
     """Return the node that a read went to, as a field of its records or of its last value names it; or its process."""
     details = read.details or {}
     completion = details.get("value")
-    node = details.get(NODE, completion.get(NODE) if isinstance(completion, dict) else None)
+    node = details.get(NODE, completion.get(NODE) if isinstance(completion, MAP_TYPES) else None)
     return ("process", read.process) if node is None else (NODE, as_key(node))
 
 

@@ -14,6 +14,7 @@ from typing import Any
 from linearizability.history import Operation
 from linearizability.model import ModelError
 from linearizability.values import ByContent, Keyword, Tagged, as_key, equal, field_name, literal, value_key
+from linearizability.values.maps import MAP_TYPES
 
 COLLECTIONS = (list, tuple, set, frozenset)
 
@@ -29,9 +30,9 @@ def require_initial(is_valid: bool, name: str, initial: Any, advice: str) -> Non
 
 def match_values(given: Any, operations: Sequence[Operation]) -> Any:
     """Replace a list's elements or a dict's values with their form in the history. Return other types unchanged."""
-    if isinstance(given, dict):
+    if isinstance(given, MAP_TYPES):
         return dict(zip(given, match_values(list(given.values()), operations), strict=True))
-    if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
+    if not isinstance(given, list | tuple) or not any(isinstance(value, (str, list, *MAP_TYPES)) for value in given):
         return given
 
     candidates = _recorded_forms(given, operations)
@@ -48,7 +49,7 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
 def _recorded_forms(given: Sequence[Any], operations: Sequence[Operation]) -> dict[Hashable, dict[Hashable, Any]]:
     """Map the JSON key of each given value to the distinct values in the history that have the same one."""
     candidates: dict[Hashable, dict[Hashable, Any]] = {_json_key(value): {} for value in given}
-    kinds = STRINGS if all(isinstance(value, str) for value in given) else (*STRINGS, dict, *COLLECTIONS)
+    kinds = STRINGS if all(isinstance(value, str) for value in given) else (*STRINGS, *MAP_TYPES, *COLLECTIONS)
     for op in operations:
         for value in _nested_values((*op.input[1:], op.output) if type(op.input) is tuple else (op.input, op.output)):
             if isinstance(value, kinds) and (forms := candidates.get(_json_key(value))) is not None:
@@ -68,9 +69,9 @@ def match_keys(given: Any, keys: Iterable[Any]) -> Any:
 
 def _nested_values(value: Any) -> Iterator[Any]:
     """Yield the values nested in a collection, at every depth."""
-    for part in value.values() if isinstance(value, dict) else value:
+    for part in value.values() if isinstance(value, MAP_TYPES) else value:
         yield part
-        if isinstance(part, (dict, *COLLECTIONS)):
+        if isinstance(part, (*MAP_TYPES, *COLLECTIONS)):
             yield from _nested_values(part)
 
 
@@ -84,7 +85,7 @@ def _json_key(value: Any) -> Hashable:
     if isinstance(value, COLLECTIONS):
         keys = list(map(_json_key, value))  # not inside ``Counter``, whose frames would add up at every level
         return list, frozenset(Counter(keys).items())
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return dict, frozenset((field_name(name), _json_key(field)) for name, field in value.items())
     return value.name if isinstance(value, Keyword) else value_key(value)
 
@@ -96,7 +97,7 @@ def _is_json_form(given: Any, recorded: Any) -> bool:
         if isinstance(recorded, list | tuple):
             return all(map(_is_json_form, given, recorded))
         return all(any(_is_json_form(one, element) for one in given) for element in recorded)
-    if isinstance(given, dict) and isinstance(recorded, dict):
+    if isinstance(given, MAP_TYPES) and isinstance(recorded, MAP_TYPES):
         fields = {field_name(name): field for name, field in recorded.items()}
         return given.keys() == fields.keys() and all(_is_json_form(given[name], fields[name]) for name in given)
     return equal(given, recorded) or (isinstance(recorded, Keyword) and given == recorded.name)

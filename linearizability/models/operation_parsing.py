@@ -21,6 +21,7 @@ from typing import Any
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
 from linearizability.values import Keyword, as_key, equal, literal
+from linearizability.values.maps import MAP_TYPES
 
 KAFKA_WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
 KAFKA_OPERATIONS = ("send", "poll", "txn", "assign", "subscribe", *KAFKA_WITHOUT_EFFECT)
@@ -55,7 +56,7 @@ def is_acknowledgment(output: Any, sent: Any) -> bool:
     """Return whether ``output`` is unknown or means success, as the reply to an update with the value ``sent``."""
     if output is None or output is True or output is UNKNOWN or equal(output, sent):
         return True
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         return all(_is_success_field(name, value, sent) for name, value in output.items())
     if isinstance(output, list | tuple):
         return bool(output) and all(is_acknowledgment(item, sent) for item in output)  # [] may mean no rows changed
@@ -110,7 +111,7 @@ def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) 
     return input
 
 
-AMBIGUOUS = {type(None): "null", list: "list", tuple: "list", dict: "object"}
+AMBIGUOUS: dict[type, str] = {type(None): "null", list: "list", tuple: "list", **dict.fromkeys(MAP_TYPES, "object")}
 """The types of keys that may really be a malformed request."""
 
 

@@ -30,6 +30,7 @@ from linearizability.recording_mistakes.key_shapes import Evidence, find_keys, s
 from linearizability.recording_mistakes.unread_fields import field_warnings
 from linearizability.root_causes.failing_part import COLLECTIONS
 from linearizability.values import Keyword, as_integer, equal, literal, value_key
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
 
 if TYPE_CHECKING:
@@ -206,7 +207,7 @@ def _ignored_in_requests(operations: Sequence[Operation]) -> list[str]:
     """Warn about a request to a key-value store that has more than a key and a value, such as a table."""
     for op in operations:
         value = op.input[1]
-        if op.key is None and type(value) is dict and "key" in value and not KEY_VALUE_FIELDS.issuperset(value):
+        if op.key is None and type(value) in MAP_TYPES and "key" in value and not KEY_VALUE_FIELDS.issuperset(value):
             names = ", ".join(literal(name) for name in value if name not in KEY_VALUE_FIELDS)
             return [
                 f"{_request(op)}, of which {names} was not read. If it names one of several stores, use --partition"
@@ -228,7 +229,7 @@ def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, lookups
 
 
 def _wrapped_element(value: Any) -> Any:
-    if type(value) is dict:
+    if type(value) in MAP_TYPES:
         return next((value[name] for name in ("value", "element", "key") if name in value), None)
     return value[0] if type(value) in (list, tuple) and len(value) == 2 and value[1] is None else None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import shlex
 import sys
+from annotationlib import Format
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -77,7 +78,8 @@ def _selection(model: Any) -> tuple[str, dict[str, str]]:
 def _has_default_arguments(model: Model[Any]) -> bool:
     """Return whether calling the model's class without arguments, as the command does, gives the same model."""
     try:
-        return not inspect.signature(type(model)).parameters or type(model)().__getstate__() == model.__getstate__()
+        parameters = inspect.signature(type(model), annotation_format=Format.FORWARDREF).parameters
+        return not parameters or type(model)().__getstate__() == model.__getstate__()
     except Exception:  # the class requires arguments, or its fields cannot be compared
         return False
 

@@ -25,6 +25,7 @@ from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.shared_output import palette
 from linearizability.shared_output.formatting import NANOSECONDS, NS_PER_S, clock_of, columns, shortened, visible
 from linearizability.values import ByContent, is_initial, sorted_for_display
+from linearizability.values.maps import MAP_TYPES
 
 VALUE_COLUMNS = 120
 """Values are truncated to this many columns, so that a page of 100,000 operations stays loadable."""
@@ -190,7 +191,7 @@ class HistoryView:
         seen = []
         for record in self.history.observations:
             value = record.value
-            if record.f == "leader" and isinstance(value, dict) and isinstance(value.get("term"), int):
+            if record.f == "leader" and isinstance(value, MAP_TYPES) and isinstance(value.get("term"), int):
                 node = value.get("node")
                 term = value["term"] if value.get("has_terms", True) else None
                 seen += [] if node is None else [(self.ticks(record.time), str(node), term)]

@@ -40,6 +40,7 @@ from linearizability.root_causes.trials import STEPS_PER_CONFIGURATION
 from linearizability.shrinking import shrink
 from linearizability.subclass_overrides import version_hooks
 from linearizability.values import scalars
+from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import SCALARS
 from linearizability.verdict import Result, Verdict, reason_of
 
@@ -375,6 +376,6 @@ def _reply(op: Operation, kind: str) -> Any:
     """Return the value of a completion record, wrapping a response that itself looks like a request-reply pair."""
     if kind != "ok" or (op.process == INITIAL and op.output is UNKNOWN):  # for an update, null means success
         return None
-    if isinstance(op.output, dict) and "request" in op.output and "reply" in op.output:
+    if isinstance(op.output, MAP_TYPES) and "request" in op.output and "reply" in op.output:
         return {"request": op.input[1], "reply": op.output}
     return op.output

@@ -32,6 +32,7 @@ from linearizability.shrinking import Shrunk, shrink
 from linearizability.subclass_overrides import built_in_name
 from linearizability.vacuity import is_update
 from linearizability.values import describe_request, name_operation, scalars
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict, reason_of
 
 MAX_TRIED_SINGLY = 8
@@ -85,7 +86,7 @@ def _may_have_happened(op: Operation) -> bool:
     if op.outcome is not FAIL:
         return False
     failure = (op.details or {}).get("value")
-    if not isinstance(failure, dict) or "request" not in failure:
+    if not isinstance(failure, MAP_TYPES) or "request" not in failure:
         return True
     return not any(failure.get(name) == mark for name, mark in NEVER_SENT.items())
 

@@ -13,6 +13,7 @@ from linearizability.key_places import KeyPlace
 from linearizability.models.operation_parsing import KAFKA_OPERATIONS
 from linearizability.recording_mistakes.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.values import field_name, is_transaction, literal, shorten, value_key
+from linearizability.values.maps import MAP_TYPES
 
 NO_MODEL = "no model was given"
 
@@ -108,7 +109,7 @@ def require_register(model: str, operations: Sequence[Operation], place: KeyPlac
 
 def _read_of_unwritten(operations: Sequence[Operation]) -> Operation | None:
     """Return the first read of a collection, unless some read returned one that was written."""
-    reads = [op for op in operations if op.input[0] == "read" and isinstance(op.output, (*COLLECTIONS, dict))]
+    reads = [op for op in operations if op.input[0] == "read" and isinstance(op.output, (*COLLECTIONS, *MAP_TYPES))]
     written = {value_key(value) for f, value in (op.input for op in operations) if f == "write"}
     swaps = [value for f, value in (op.input for op in operations) if f == "cas" and isinstance(value, list | tuple)]
     written.update(value_key(value) for swap in swaps for value in swap[1:])

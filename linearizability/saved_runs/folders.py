@@ -13,6 +13,7 @@ from __future__ import annotations
 import os
 import re
 from pathlib import Path, PureWindowsPath
+from stat import S_ISREG
 from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import HistoryError
@@ -85,7 +86,20 @@ def run_of(file: Path) -> Location | None:
 
 def saved_file(folder: Path, name: str) -> Path | None:
     """Return the path of a run's file, which may be compressed, or None if it is missing."""
-    return next((path for path in (folder / name, folder / f"{name}.gz") if path.is_file()), None)
+    return next((path for path in (folder / name, folder / f"{name}.gz") if S_ISREG(_mode(path))), None)
+
+
+def _mode(path: Path, *, follow_symlinks: bool = True) -> int:
+    """Return the mode of a file, or 0 if there is none. Unlike ``Path.exists``, let a ``PermissionError`` propagate.
+
+    Otherwise, a run that the user may not read would be passed over for an older one.
+    """
+    try:
+        return path.stat(follow_symlinks=follow_symlinks).st_mode
+    except PermissionError:
+        raise
+    except OSError, ValueError:
+        return 0
 
 
 def history_files(folder: Path) -> list[Path]:
@@ -127,8 +141,8 @@ def _newer_run(run: Path, store: Path) -> Location | None:
 
 def _newest_run(store: Path) -> Path | None:
     candidates = [*store.glob("[0-9]*T*"), *store.glob("*/[0-9]*T*")]
-    runs = [(started, path) for path in candidates if (started := _start_time(path)) and _is_run(path)]
-    return max(runs)[1] if runs else None
+    dated = [(started, path) for path in candidates if (started := _start_time(path))]
+    return next((path for _, path in sorted(dated, reverse=True) if _is_run(path)), None)
 
 
 def _start_time(folder: Path) -> datetime | None:
@@ -146,12 +160,12 @@ def _follow(path: Path) -> Path | None:
     for _ in range(MAX_LINKS):
         target = _link_target(path)
         if target is None:
-            return path if path.exists() else None
+            return path if _mode(path) else None
 
         # A store that was moved may have absolute links. They end with the test's and the run's name.
         parts = PureWindowsPath(target).parts  # splits at both kinds of slash
         candidates = [path.parent / target, path.parent.joinpath(*parts[-2:]), path.parent.joinpath(*parts[-1:])]
-        found = next((candidate for candidate in candidates if os.path.lexists(candidate)), None)
+        found = next((candidate for candidate in candidates if _mode(candidate, follow_symlinks=False)), None)
         if found is None:
             return None
         path = found

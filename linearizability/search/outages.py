@@ -17,6 +17,7 @@ from itertools import islice, product
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.search.timeline import Configuration, Timeline
+from linearizability.values.maps import MAP_TYPES
 
 MIN_CALLS = 4
 """With fewer lost calls than this, the search itself soon tries every chain."""
@@ -177,7 +178,7 @@ def _scalars(values: Iterable[Any], budget: int) -> Iterator[Hashable]:
             yield value
         elif isinstance(value, list | tuple):
             stack.append(iter(value))
-        elif isinstance(value, dict):
+        elif isinstance(value, MAP_TYPES):
             stack.append(iter(value.items()))
         elif isinstance(value, set | frozenset) and len(value) <= budget:
             # The order of a set depends on the process, and the search must not.

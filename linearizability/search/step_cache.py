@@ -24,6 +24,7 @@ from linearizability.model import Model, ModelError, name_of
 from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.subclass_overrides import has_built_in_states, is_valid_for_step
 from linearizability.values import PLAIN, class_key
+from linearizability.values.maps import MAP_TYPES
 
 
 class UnhashableState(ModelError):
@@ -172,7 +173,7 @@ class CachingSteps(Steps):
 
 ADVICE = "Return a list of the states that are possible afterwards: [state], or [] if the reply is impossible"
 
-NUMBERS_AND_COLLECTIONS = frozenset({int, float, tuple, list, dict, set, frozenset})
+NUMBERS_AND_COLLECTIONS = frozenset({int, float, tuple, list, *MAP_TYPES, set, frozenset})
 
 
 def validate_step_result(model: Model[Any], known: Sequence[Any], input: Any, output: Any, result: Any) -> None:
@@ -221,7 +222,7 @@ def _is_pair(result: object) -> TypeGuard[tuple[bool, Any]]:
 
 
 def _contains_boolean(value: Any) -> bool:
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return any(map(_contains_boolean, value.values()))
     if isinstance(value, list | tuple):
         return any(map(_contains_boolean, value))

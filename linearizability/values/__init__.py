@@ -24,6 +24,7 @@ from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import INITIAL, UNKNOWN, Operation, Unknown
+from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import same_classes
 from linearizability.values.packed_sets import PackedSet
 
@@ -224,7 +225,7 @@ def value_key(value: Any) -> Hashable:
         return (list, *value) if PLAIN.issuperset(map(type, value)) else (list, *map(value_key, value))
     if kind is bool:
         return (bool, value)
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return (dict, frozenset([(value_key(name), value_key(field)) for name, field in value.items()]))
     if isinstance(value, float | Decimal):
         if value != value:
@@ -294,7 +295,7 @@ def literal(value: Any) -> str:
 
 
 def _whole_literal(value: Any, in_map: bool = False) -> str:
-    part = partial(_whole_literal, in_map=in_map or isinstance(value, dict))
+    part = partial(_whole_literal, in_map=in_map or isinstance(value, MAP_TYPES))
     if isinstance(value, ByContent):
         return _whole_literal(value.value, in_map)
     if value is None or type(value) in (bool, float):
@@ -305,7 +306,7 @@ def _whole_literal(value: Any, in_map: bool = False) -> str:
         return f"[{', '.join(map(part, value))}]"
     if isinstance(value, set | frozenset):
         return f"#{{{', '.join(map(part, sorted_for_display(value)))}}}"
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return "{" + ", ".join(f"{part(name)}: {part(field)}" for name, field in value.items()) + "}"
     if isinstance(value, Decimal | Rational) and not isinstance(value, Integral):
         return str(value)
@@ -355,7 +356,7 @@ def class_key(value: Any) -> Any:  # mypy takes a tuple that contains a class fo
         return (kind, value)
     if isinstance(value, tuple | list):
         return (kind, *map(class_key, value))
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return (kind, frozenset((class_key(k), class_key(v)) for k, v in value.items()))
     if kind is PackedSet:
         return (kind, value.encoding)
@@ -443,7 +444,7 @@ def scalars(value: Any) -> Iterator[Any]:
             yield value
         elif isinstance(value, (ByContent, Tagged)):
             todo.append(value.value)
-        elif isinstance(value, dict):
+        elif isinstance(value, MAP_TYPES):
             todo.extend(value.values())
         elif isinstance(value, (list, tuple, set, frozenset)):
             todo.extend(value)

@@ -24,6 +24,7 @@ from typing import Any
 from linearizability.history import OK, UNKNOWN, Operation, by_end, without_reply
 from linearizability.search.state_table import StateTable
 from linearizability.values import class_key
+from linearizability.values.maps import MAP_TYPES
 from linearizability.version_monitor.hooks import Mismatch, StepFailed, Versioned, VersionHooks
 
 MAX_REPLAYED_STATES = 16
@@ -234,7 +235,7 @@ def _is_like(op: Operation, tested: Sequence[Operation], versions: Mapping[int, 
 
 def _tag(value: Any) -> str | None:
     """Return the first field of a request or a reply if that is text, such as "read" or "ok"."""
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         value = list(value.values())
     first = value[0] if type(value) in (tuple, list) and value else value
     return first if isinstance(first, str) else None
@@ -251,7 +252,7 @@ def _reply_kind(op: Operation) -> Hashable:
 
 def _shape(value: Any) -> Hashable:
     """Return the type of a value and the booleans in it, which often tell a success from a refusal."""
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return dict, _shape(list(value.values()))
     if type(value) in (list, tuple):
         return frozenset(item for item in value if type(item) is bool)

@@ -23,6 +23,7 @@ from linearizability.models.operation_parsing import invalid_value, parse_reques
 from linearizability.models.totals_monitor import Effect, Totals
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, field_name, literal
+from linearizability.values.maps import MAP_TYPES
 lazy from linearizability.models.guided_check import GuidedCheck
 lazy from linearizability.models.totals_guide import Change, Meaning, Shortage, TotalsGuide
 
@@ -40,7 +41,7 @@ class Bank(Model[Balances]):
         return frozenset()
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        is_valid = isinstance(initial, dict) and all(_is_amount(balance) for balance in initial.values())
+        is_valid = isinstance(initial, MAP_TYPES) and all(_is_amount(balance) for balance in initial.values())
         require_initial(is_valid, "a bank", initial, "Give an object: a balance for each account")
         return [(("deposit", {"account": name, "amount": balance}), UNKNOWN) for name, balance in initial.items()]
 
@@ -152,7 +153,7 @@ def _normalize(op: Operation) -> Operation:
         return rewrite(op, (f, None), balances)
 
     fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
-    request = value if isinstance(value, dict) else {}
+    request = value if isinstance(value, MAP_TYPES) else {}
     if not _is_amount(request.get("amount")) or any(request.get(field) is None for field in fields if field):
         expected = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field)
         raise invalid_value(op, f"Give {{{expected}}}")
@@ -169,6 +170,6 @@ def _normalize(op: Operation) -> Operation:
 def _balances_read(op: Operation) -> Balances:
     """Return the nonzero balances that a read reports."""
     output = op.output
-    if not isinstance(output, dict) or not all(type(as_integer(balance)) is int for balance in output.values()):
+    if not isinstance(output, MAP_TYPES) or not all(type(as_integer(balance)) is int for balance in output.values()):
         raise HistoryError(f"operation {op.index} read {literal(output)}", advice="Give the balance of each account")
     return frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)

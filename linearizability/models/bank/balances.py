@@ -14,12 +14,13 @@ from __future__ import annotations
 import math
 import re
 import sys
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterator, Mapping
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any, TypeAlias
 
 from linearizability.values import as_integer, field_name, literal, shorten
+from linearizability.values.maps import MAP_TYPES
 
 Money: TypeAlias = int | Fraction | float
 """Only a ``float`` may have a rounding error."""
@@ -73,9 +74,9 @@ def format_money(amount: Money | None) -> str:
 
 
 def _rows(reply: Any) -> Iterator[tuple[Any, Any]]:
-    if isinstance(reply, dict):
+    if isinstance(reply, MAP_TYPES):
         for account, value in reply.items():
-            yield account, _fields(value).get(BALANCE, value) if isinstance(value, dict) else value
+            yield account, _fields(value).get(BALANCE, value) if isinstance(value, MAP_TYPES) else value
     elif isinstance(reply, list | tuple):
         for position, row in enumerate(reply):
             yield _row(position, row)
@@ -86,7 +87,7 @@ def _rows(reply: Any) -> Iterator[tuple[Any, Any]]:
 def _row(position: int, row: Any) -> tuple[Any, Any]:
     if isinstance(row, list | tuple) and len(row) == 2:
         return row[0], row[1]
-    if not isinstance(row, dict):
+    if not isinstance(row, MAP_TYPES):
         return position, row
 
     fields = _fields(row)
@@ -98,5 +99,5 @@ def _row(position: int, row: Any) -> tuple[Any, Any]:
     return fields[names[0]], fields[BALANCE]
 
 
-def _fields(row: dict[Any, Any]) -> dict[str, Any]:
+def _fields(row: Mapping[Any, Any]) -> dict[str, Any]:
     return {field_name(name): value for name, value in row.items()}

@@ -26,6 +26,7 @@ from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request
 from linearizability.vacuity import NO_READ, NO_UPDATE_TRIED, NOTHING
 from linearizability.values import field_name, literal, shorten
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 TRANSFER = "transfer"
@@ -80,7 +81,7 @@ class BankTotal(Model[None]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         try:
-            amounts = parse_balances(initial if isinstance(initial, dict | list) else [initial]).values()
+            amounts = parse_balances(initial if isinstance(initial, (*MAP_TYPES, list)) else [initial]).values()
             is_valid = all(amount is not None and amount >= 0 for amount in amounts)
         except ValueError:
             is_valid = False
@@ -148,7 +149,7 @@ class BankTotal(Model[None]):
 
     def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
         """Name the accounts with strings. Jepsen uses numbers, which cannot be the keys of a JSON object."""
-        return [_with_text_keys(op) if isinstance(op.output, dict) else op for op in core]
+        return [_with_text_keys(op) if isinstance(op.output, MAP_TYPES) else op for op in core]
 
     def describe_operation(self, operation: Operation) -> str:
         if operation.input[0] == TRANSFER:
@@ -299,7 +300,7 @@ def _transfer(op: Operation) -> _Transfer:
 
 
 def _snapshot(op: Operation) -> _Snapshot:
-    if op.process is INITIAL and not isinstance(op.output, dict | list):
+    if op.process is INITIAL and not isinstance(op.output, (*MAP_TYPES, list)):
         return _Snapshot(op, {}, parse_money(op.output))
 
     try:

@@ -23,6 +23,7 @@ from linearizability.models.operation_parsing import (
     parse_request,
 )
 from linearizability.values import as_integer, as_value, equal, field_name, literal, shorten
+from linearizability.values.maps import MAP_TYPES
 
 SEND = "send"
 POLL = "poll"
@@ -102,7 +103,7 @@ def _is_collection(value: Any) -> bool:
 
 
 def _rebalanced_keys(op: Operation, events: Any) -> frozenset[str]:
-    if _is_collection(events) and all(isinstance(event, dict) for event in events):
+    if _is_collection(events) and all(isinstance(event, MAP_TYPES) for event in events):
         named = [keys for event in events for field, keys in event.items() if field_name(field) == "keys"]
         if len(named) == len(events) and all(keys is None or _is_collection(keys) for keys in named):
             return frozenset(field_name(key) for keys in named for key in keys or ())
@@ -168,7 +169,7 @@ def _sent_entry(op: Operation, step: Any, result: Any) -> Entry:
 
 
 def _polled_entries(op: Operation, result: Any) -> list[Entry]:
-    if not isinstance(result[1], dict | None):
+    if not isinstance(result[1], (*MAP_TYPES, type(None))):
         raise _invalid_reply(op, result)
 
     entries: list[Entry] = []

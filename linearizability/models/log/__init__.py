@@ -24,6 +24,7 @@ from linearizability.models.initial_value_matching import match_keys, match_valu
 from linearizability.models.operation_parsing import invalid_value
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_key, literal
+from linearizability.values.maps import MAP_TYPES
 
 MAX_SHOWN_MESSAGES = 6
 
@@ -159,7 +160,7 @@ class Log(Model[Entries]):
             return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + suffix
         if f == "append_if":
             request = f"append {literal(value[1])} if the length is {value[0]}"
-            if isinstance(output, dict):
+            if isinstance(output, MAP_TYPES):
                 refused = output["refused"]
                 return request + (": refused" if refused is None else f": refused at length {refused}")
             return request + (", reply unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
@@ -185,14 +186,14 @@ class Logs(Log):
     name = "logs"
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
-        if not isinstance(initial, dict):
+        if not isinstance(initial, MAP_TYPES):
             return initial
         values = (op.input[1] for op in operations if type(op.input) is tuple and len(op.input) == 2)
         names = (value[0] for value in values if isinstance(value, list | tuple) and value)
         return match_keys({name: match_values(log, operations) for name, log in initial.items()}, names)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        is_valid = isinstance(initial, dict)
+        is_valid = isinstance(initial, MAP_TYPES)
         require_initial(is_valid, "several logs", initial, "Give an object: a list of messages for each name")
         return [
             ((f, [name, message]), position)
@@ -221,7 +222,7 @@ class Logs(Log):
 
 
 def _append_if(state: Entries, expected: int, message: Any, output: Any) -> Iterable[Entries]:
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         return (state,) if state.length != expected and output["refused"] in (None, state.length) else ()
     if state.length != expected:
         return (state,) if output is UNKNOWN else ()

@@ -30,6 +30,7 @@ from linearizability.models.initial_value_matching import require_initial
 from linearizability.shrinking import least
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict
 
 METHOD = "group log"
@@ -65,9 +66,9 @@ class GroupLog(Model[State]):
             user = value[0]
             is_allowed = (user in members) != (f == "join")
             if not is_allowed:
-                refused = isinstance(output, dict) and output["refused"] in (None, length)
+                refused = isinstance(output, MAP_TYPES) and output["refused"] in (None, length)
                 return (state,) if refused or output is UNKNOWN else ()
-            if isinstance(output, dict) or (type(output) is int and output != length + 1):
+            if isinstance(output, MAP_TYPES) or (type(output) is int and output != length + 1):
                 return ()
             if f == "join":
                 members = members | {user}
@@ -146,7 +147,7 @@ def _first_impossible(
 
 def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
     """Return the content of a read's reply, and its ``as_of`` length or None."""
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         return output["holds" if f == "is_member" else "members"], output["as_of"]
     return output, None
 
@@ -159,7 +160,7 @@ def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     if f in WRITES and type(output) is int:
         return {WHOLE: LengthBounds(output - 1, output)}
     length = output if f == "size" else None
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         length = output["refused" if f in WRITES else "as_of"]
     return {} if length is None else {WHOLE: LengthBounds(length, length)}
 
@@ -196,7 +197,7 @@ def group_claims(operations: Sequence[Operation], tick: Callable[[], None]) -> G
             claims.lengths.appends.append(Append(op, op.index, output))
             claims.changed_at[output] = 0 if f == "append" else user
             claims.at_length.setdefault(output - 1, []).append(Condition(op, user, required))
-        elif isinstance(output, dict):
+        elif isinstance(output, MAP_TYPES):
             _claim_condition(claims, Condition(op, user, required ^ user), output["refused"])
         else:
             return None
@@ -253,7 +254,7 @@ def _is_valid_write(value: Any, output: Any) -> bool:
     if not isinstance(user, str) or not isinstance(message, str):
         return False
 
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         return "refused" in output and _is_length(output["refused"])
     if type(output) is int:
         return output > 0
@@ -269,7 +270,7 @@ def _is_valid_read(f: str, value: Any, output: Any) -> bool:
         return type(output) is int
 
     reported = output
-    if isinstance(output, dict):
+    if isinstance(output, MAP_TYPES):
         if type(output.get("as_of")) is not int:
             return False
         reported = output.get("holds" if f == "is_member" else "members")

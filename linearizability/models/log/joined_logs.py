@@ -27,6 +27,7 @@ from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal, sorted_for_display
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict
 
 METHOD = "product of logs"
@@ -234,4 +235,4 @@ def _is_valid_sizes(names: Any, output: Any) -> bool:
         return False
     if output is UNKNOWN:
         return True
-    return isinstance(output, dict) and all(type(output.get(name)) is int for name in names)
+    return isinstance(output, MAP_TYPES) and all(type(output.get(name)) is int for name in names)

@@ -28,6 +28,7 @@ from linearizability.models.initial_value_matching import match_values, require_
 from linearizability.models.log import EMPTY, Entries
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict
 
 METHOD = "sparse log"
@@ -250,7 +251,7 @@ def _is_read_reply(output: Any) -> bool:
     if output is UNKNOWN:
         return True
 
-    pairs, as_of = (output.get("messages"), output.get("as_of")) if isinstance(output, dict) else (output, None)
+    pairs, as_of = (output.get("messages"), output.get("as_of")) if isinstance(output, MAP_TYPES) else (output, None)
     if not isinstance(pairs, list | tuple):
         return False
     for pair in pairs:

@@ -25,6 +25,7 @@ from linearizability.models.queue.recent_values_monitor import RecentValues
 from linearizability.models.totals_monitor import Effect, Totals
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, literal, name_operation
+from linearizability.values.maps import MAP_TYPES
 
 
 class BoundedState(NamedTuple):
@@ -46,12 +47,12 @@ class BoundedQueue(Collection[BoundedState]):
         return BoundedState()
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
-        if isinstance(initial, dict):
+        if isinstance(initial, MAP_TYPES):
             return {name: match_values(value, operations) for name, value in initial.items()}
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, dict):
+        if not isinstance(initial, MAP_TYPES):
             # With an unknown reply, an enqueue could have been refused.
             return [(request, None) for request, _ in super().beginning(initial, operations)]
         capacity = as_integer(initial.get("capacity"))

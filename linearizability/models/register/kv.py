@@ -45,6 +45,7 @@ from linearizability.models.register import CasRegister, is_mismatch, parse_cas,
 from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import NIL_STRING, as_key, literal, tail
+from linearizability.values.maps import MAP_TYPES
 lazy from linearizability.models.guided_check import GuidedCheck
 lazy from linearizability.models.register.appends_guide import guides
 
@@ -65,7 +66,7 @@ class _StringStore(Model[State]):
         return match_keys(initial, keys_in(operations, KV_OPERATIONS))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        is_valid = isinstance(initial, dict)
+        is_valid = isinstance(initial, MAP_TYPES)
         require_initial(is_valid, "a key-value store", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
@@ -266,7 +267,7 @@ class Map(CasRegister):
         return match_keys(match_values(initial, operations), keys_in(operations, MAP_OPERATIONS))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        require_initial(isinstance(initial, dict), "a map", initial, "Give an object: a value for each key")
+        require_initial(isinstance(initial, MAP_TYPES), "a map", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
     def operations(self) -> tuple[str, ...]:

@@ -28,6 +28,7 @@ from linearizability.models.transactions.register_inference import AmbiguousRead
 from linearizability.models.transactions.register_steps import normalize, parse_steps
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal, sorted_for_display
+from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Verdict, reason_of
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
@@ -49,7 +50,9 @@ class MultiRegister(Model[Values]):
         return match_keys(match_values(initial, operations), keys)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        require_initial(isinstance(initial, dict), "a multi-register", initial, "Give an object: a value for each key")
+        require_initial(
+            isinstance(initial, MAP_TYPES), "a multi-register", initial, "Give an object: a value for each key"
+        )
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeAlias
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
 from linearizability.limits import ticking
 from linearizability.values import Keyword, as_key, equal, literal, shorten
+from linearizability.values.maps import MAP_TYPES
 
 APPEND = "append"
 READ = "r"
@@ -69,7 +70,7 @@ def request_of(op: Operation) -> Sequence[Any]:
     if type(op.input) is not tuple or len(op.input) != 2:
         raise _error(op, f"the input {_shown(op.input)} is not a pair", 'Give ("txn", steps)')
     steps = op.input[1]
-    if type(steps) is dict:
+    if type(steps) in MAP_TYPES:
         steps = steps.get("value", steps)
     if not isinstance(steps, SEQUENCES):
         raise _error(op, f"{op.input[0]} has the value {_shown(steps)}, which is not a transaction", EXPECTED)
