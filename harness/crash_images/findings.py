@@ -57,6 +57,8 @@ def _write_image(folder: Path, trial: Trial, context: Context, trials: Trials) -
         logs["faulty-start.log"] = outcome.start.log
     for file_name, log in logs.items():
         (folder / file_name).write_text(f"{log}\n", encoding="utf-8")
+    if outcome.symptom and outcome.symptom.sample:
+        outcome.symptom.sample.save(folder)
     _launch(take, context).write(folder)
 
 
@@ -158,7 +160,7 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
         start_fault=outcome.start.fault_name if outcome.start else "",
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         check_output=list(outcome.symptom.output) if outcome.symptom else [],
-        digests=broken.digests.outputs if broken and broken.digests else {},
+        digests=broken.digests if broken and broken.digests else {},
         cannot=restart.verb if restart else "",
         error=restart.error if restart else "",
     )

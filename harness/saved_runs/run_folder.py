@@ -18,7 +18,8 @@
           steps.jsonl     with ``protocol``: the steps that the nodes have logged
           verdict.json    the verdict
           report.html     the verdict and a timeline of the history
-          nodes/          N.toml, N.log and N.data of each node; log-times.jsonl timestamps the logs
+          nodes/          N.toml, N.log and N.data of each node; log-times.jsonl timestamps the logs;
+                          N.digest.txt is what ``digest`` printed, if the members differ
           traces/         with --trace: node-N.jsonl, every step of each node
 
 The folder and its symlinks are created first, so that an interrupted run can be found too.

@@ -405,6 +405,13 @@ class DigestUndecided(Doubt, code="digest-undecided"):
     detail: Detail
 
 
+class DigestUnchanged(Doubt, code="digest-unchanged"):
+    """``digest`` printed the same before, during and after the workload, so the members' agreement proves nothing."""
+
+    template = "`digest` never changed its output, so it does not cover what the clients wrote"
+    remedy = "Make it print the member's own copy of that data, or a hash of it"
+
+
 class StepsUndecided(Doubt, code="steps-undecided"):
     """The check against ``protocol`` reached no verdict, for example on an empty or damaged log, or after a kill."""
 

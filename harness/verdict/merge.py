@@ -49,6 +49,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.RequestsNotCopied,
     doubts.CheckUndecided,
     doubts.DigestUndecided,
+    doubts.DigestUnchanged,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
     doubts.ImagesLeft,

@@ -306,7 +306,7 @@ class DigestOutcome(Keys):
     reason: str = ""
     """The reason for it."""
     outputs: dict[int, list[str]] = {}
-    """The last output of each member that was compared. A long one is cut to the lines from the first difference."""
+    """The last output of each member that was compared. Long or similar ones are cut to the places that differ."""
 
 
 class CrashFinding(Keys):

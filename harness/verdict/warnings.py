@@ -121,12 +121,6 @@ class AboutSteps(Suspicion, code="about-steps"):
     detail: str
 
 
-class DigestUnchanged(Suspicion, code="digest-unchanged"):
-    """``digest`` printed the same before and after the workload, so it may not depend on the members' data."""
-
-    template = "`digest` printed the same before and after the workload, so it does not cover what the clients wrote"
-
-
 class ActionChangedNothing(Suspicion, code="action-changed-nothing"):
     """The ``while_down`` of this ``action`` changed no file of its members. That is normal for a backup."""
 

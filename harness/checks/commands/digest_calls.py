@@ -1,24 +1,27 @@
 """Compares what the members print for a file's ``digest``, and says what a difference shows.
 
 One sample in which all agree suffices, since a system may never rest for long. A member makes *progress* if it prints
-something that it has not printed before in the same wait. Members that differ without any progress have diverged.
+something that it has not printed before in the same wait. Only a difference without any progress is a violation.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from dataclasses import dataclass, field
 from enum import Enum, auto
-from itertools import takewhile
+from hashlib import sha256
+from itertools import chain
+from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 import trio
 
-from linearizability.shared_output.formatting import shortened
 from telegraft.harness.checks.commands.check_command import PAUSE_S
+from telegraft.harness.checks.commands.differences import Difference, differences
 from telegraft.harness.cluster.topology import list_nodes
-from telegraft.harness.systems.service.commands import QUOTED_CHARS, SHOWN_LINES, Call, Output
+from telegraft.harness.saved_runs.run_folder import saving_evidence
+from telegraft.harness.systems.service.commands import SHOWN_LINES, Call, Output
 from telegraft.harness.workloads.adapter_error import AdapterError
 
 FIRST_PAUSE_S = 0.05
@@ -27,11 +30,30 @@ FIRST_PAUSE_S = 0.05
 PROGRESS_PATIENCES = 2
 """A wait ends undecided if a member still makes progress after this many times its patience."""
 
-SAME_BEGINNING = "... (the same on all members)"
+SAVED_BYTES = 64 * 2**20
+"""How much of an output is kept for quoting and saving. All of it is compared. The manual states it."""
+
+BEYOND_SAVED = f"outputs that differ only after their first {SAVED_BYTES // 2**20} MiB"
+
+
+class WholeOutput(Output):
+    """Also has the bytes themselves, and a hash of all of them in their order."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.content = bytearray()
+        self.hash = sha256()
+
+    def add(self, chunk: bytes) -> None:
+        super().add(chunk)
+        self.content += chunk[: SAVED_BYTES - len(self.content)]
+        self.hash.update(chunk)
 
 
 @dataclass
 class DigestCall(Call):
+    stdout: WholeOutput = field(default_factory=WholeOutput)
+
     @property
     def failure(self) -> str:
         """Why it has given no digest, in words that continue "it", or "".
@@ -57,17 +79,17 @@ class Sample(NamedTuple):
         return next(failures, "")
 
     @property
-    def digests(self) -> set[tuple[int, int]]:
-        """Each member that has answered, with the checksum of its output."""
-        return {(node, call.stdout.checksum) for node, call in self.calls.items() if not call.failure}
+    def digests(self) -> set[tuple[int, bytes]]:
+        """Each member that has answered, with the hash of its output."""
+        return {(node, call.stdout.hash.digest()) for node, call in self.calls.items() if not call.failure}
 
     @property
     def camps(self) -> list[list[int]]:
         """The members that agree with each other, the most numerous first."""
-        by_checksum: defaultdict[int, list[int]] = defaultdict(list)
-        for node, checksum in sorted(self.digests):
-            by_checksum[checksum].append(node)
-        return sorted(by_checksum.values(), key=len, reverse=True)
+        by_hash: defaultdict[bytes, list[int]] = defaultdict(list)
+        for node, digest in sorted(self.digests):
+            by_hash[digest].append(node)
+        return sorted(by_hash.values(), key=len, reverse=True)
 
     @property
     def outlier(self) -> int | None:
@@ -78,35 +100,53 @@ class Sample(NamedTuple):
 
     @property
     def outputs(self) -> dict[int, list[str]]:
-        """The lines that a report shows. Long outputs begin at their first difference."""
-        streams = {node: call.stdout for node, call in self.calls.items()}
-        is_long = any(stream.line_count > SHOWN_LINES for stream in streams.values())
-        if not (is_long and self._shared_bytes):
-            return {node: stream.first_lines() for node, stream in streams.items()}
-        return {node: [SAME_BEGINNING, *self._own_lines(node)[:SHOWN_LINES]] for node in streams}
+        """The lines that a report shows: those of short outputs that look different, or else the places that differ."""
+        lines = {node: call.stdout.first_lines() for node, call in self.calls.items()}
+        is_short = all(call.stdout.line_count <= SHOWN_LINES for call in self.calls.values())
+        looks = {tuple(" ".join(lines[camp[0]]).split()) for camp in self.camps}
+        if is_short and len(looks) == len(self.camps):
+            return lines
+
+        places: defaultdict[int, list[str]] = defaultdict(list)
+        for line, quotations in self._differences():
+            for node, quotation in quotations.items():
+                places[node].append(f"line {line:,}: {quotation or '(the output has ended)'}")
+        return lines | places
 
     @property
     def difference(self) -> str:
-        """One line that quotes each distinct output from the first line that differs."""
-        parts = []
+        """One line that quotes each distinct output around the place where it differs."""
+        sentences = list(map(_describe, self._differences()))
+        alike: defaultdict[bytes, list[list[int]]] = defaultdict(list)
         for camp in self.camps:
-            quotation = shortened("; ".join(self._own_lines(camp[0])), QUOTED_CHARS)
-            verb = "prints" if len(camp) == 1 else "print"
-            parts.append(f"{list_nodes(camp, {})} {verb} {f'`{quotation}`' if quotation else 'no further line'}")
-        return ", but ".join([parts[0], ", and ".join(parts[1:])])
+            alike[bytes(self.calls[camp[0]].stdout.content)].append(camp)
+        for camps in alike.values():
+            if len(camps) > 1:
+                sentences.append(f"{list_nodes(sorted(chain(*camps)), {})} print {BEYOND_SAVED}")
+        return "; ".join(sentences)
 
-    @property
-    def _shared_bytes(self) -> int:
-        """The length of the whole lines with which all outputs begin. It is 0 if all that was kept of them is equal."""
-        heads = [call.stdout.head for call in self.calls.values()]
-        rows = zip(*(head.splitlines(keepends=True) for head in heads), strict=False)
-        shared = takewhile(lambda lines: len(set(lines)) == 1, rows)
-        return sum(len(lines[0]) for lines in shared) if len(set(heads)) > 1 else 0
+    def save(self, folder: Path) -> None:
+        """Write the output of each member to a file of its own."""
+        for node, call in self.calls.items():
+            path = folder / f"{node}.digest.txt"
+            with saving_evidence(path):
+                path.write_bytes(call.stdout.content)
 
-    def _own_lines(self, node: int) -> list[str]:
-        rest = Output()
-        rest.add(self.calls[node].stdout.head[self._shared_bytes :])
-        return rest.first_lines()
+    def _differences(self) -> Iterator[Difference]:
+        return differences({node: bytes(self.calls[node].stdout.content) for node in chain(*self.camps)})
+
+
+def _describe(difference: Difference) -> str:
+    nodes_of: defaultdict[str, list[int]] = defaultdict(list)
+    for node, quotation in difference.quotations.items():
+        nodes_of[quotation].append(node)
+
+    parts = []
+    for quotation, nodes in nodes_of.items():
+        verb = "prints" if len(nodes) == 1 else "print"
+        parts.append(f"{list_nodes(sorted(nodes), {})} {verb} {f'`{quotation}`' if quotation else 'nothing more'}")
+    place = f" in line {difference.line:,}" if difference.line > 1 else ""
+    return f"{parts[0]}{place}, but {', and '.join(parts[1:])}"
 
 
 class End(Enum):
@@ -141,7 +181,7 @@ async def compare(ask: Ask, members: Collection[int], *, quiet_s: float, patienc
 
     The command may fail for ``patience_s``. The time after a failure counts anew, since progress may have gone unseen.
     """
-    seen: set[tuple[int, int]] = set()
+    seen: set[tuple[int, bytes]] = set()
     began_s = answered_s = trio.current_time()
     quiet_since_s: float | None = None
     pause_s = FIRST_PAUSE_S

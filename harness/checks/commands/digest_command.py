@@ -3,6 +3,9 @@
 Before the workload, a failure or a difference is a mistake in the set-up. After the faults, members that have recovered
 must agree. ``telegraft.harness.checks.commands.digest_calls`` has the rules of that wait.
 
+A digest that never changes proves nothing. A queue may be empty both before and after the workload, so one member is
+also asked during the workload, until it prints something else.
+
 A member that may exit, such as one with damaged files, is left out. The command reaches the nodes as ``check`` does.
 """
 
@@ -10,6 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import ExitStack
+from itertools import cycle
+
+import trio
 
 from linearizability.shared_output.formatting import NS_PER_S
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
@@ -17,9 +23,10 @@ from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_bet
 from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
 from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.message import joined
-from telegraft.harness.verdict import doubts, warnings
+from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.verdict.result_keys import DigestOutcome, SystemKeys, VerdictName
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, DigestMismatch
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
@@ -30,6 +37,10 @@ ONLY_SHARED_DATA = "Print only what the members replicate, and no ids, addresses
 
 NEEDS_REST = "Raise `patience_s` if a member is catching up, and leave out what changes while no client writes"
 
+SAVED = "The whole outputs are in nodes/N.digest.txt of the run folder"
+
+CHANGE_POLL_S = 1.0
+
 
 class DigestCommand(ServiceCheck):
     def __init__(self, context: Context) -> None:
@@ -37,8 +48,11 @@ class DigestCommand(ServiceCheck):
         self.verdict: VerdictName | None = None
         """It is None unless the members were compared after the workload."""
         self._reason = "`digest` did not run after the workload"
+        self._doubt: Doubt | None = None  # unless it is the usual one
         self._gaps: list[str] = []
-        self._first: Sample | None = None
+        self._first: bytes | None = None  # the hash of what all members printed before the workload
+        self._has_changed = False
+        self._has_workload_ended = False
         self._last: Sample | None = None
         self._agreed_ns = 0
         self._differed_ns = 0
@@ -47,13 +61,24 @@ class DigestCommand(ServiceCheck):
         """Both times are longer on a busy machine."""
 
         async def ask(call: DigestCall, node: int) -> None:
-            with self.run.machine.move_on_after(patience_s):
-                await self.system.run_digest(call, self.cluster.sites[node])
+            await self._ask(call, node, patience_s)
             if call.failure:
                 call.log("digest", f"node {node}:")
 
         scale = self.run.time_scale
         return await compare(ask, members, quiet_s=quiet_s * scale, patience_s=patience_s * scale)
+
+    async def _ask(self, call: DigestCall, node: int, limit_s: float) -> None:
+        with self.run.machine.move_on_after(limit_s):
+            await self.system.run_digest(call, self.cluster.sites[node])
+        self._has_changed |= self._is_new(call)
+
+    def _is_new(self, call: DigestCall) -> bool:
+        """Return whether it has given another digest than that before the workload."""
+        return self._first is not None and not call.failure and call.stdout.hash.digest() != self._first
+
+    def _save(self, sample: Sample) -> None:
+        sample.save(self.run.folder.path / "nodes")
 
     # --- the phases ---
 
@@ -72,9 +97,10 @@ class DigestCommand(ServiceCheck):
             self._reason = f"{RULE}, but {sample.failure}"
             raise SetUpFailed(self._reason)
         if comparison.end is not End.EQUAL:
-            self._reason = joined(RULE, f"Instead, {sample.difference}", ONLY_SHARED_DATA)
+            self._save(sample)
+            self._reason = joined(RULE, f"Instead, {sample.difference}", ONLY_SHARED_DATA, SAVED)
             raise SetUpFailed(self._reason)
-        self._first = sample
+        [self._first] = {digest for _, digest in sample.digests}
         self._agreed_ns = self.run.recorder.now_ns()
         self.context.wait_until_equal = self._wait_until_equal
 
@@ -83,7 +109,16 @@ class DigestCommand(ServiceCheck):
         comparison = await self.compare(self._members(), quiet_s=patience_s, patience_s=patience_s)
         return comparison.end is End.EQUAL
 
+    async def during_workload(self) -> None:
+        for node in cycle(self.cluster.sites if self._first else ()):
+            await trio.sleep(CHANGE_POLL_S)
+            if self._has_changed or self._has_workload_ended:
+                return
+            if self.cluster.nodes[node].state == "up":
+                await self._ask(DigestCall(), node, self.system.patience_s)
+
     async def after_final_reads(self) -> None:
+        self._has_workload_ended = True
         if not self._first or self.run.liveness or self.context.has_failed_fast:  # either has its own finding
             return
         members = self._members()
@@ -99,6 +134,8 @@ class DigestCommand(ServiceCheck):
         self._differed_ns = self.run.recorder.now_ns()
         comparison = await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
         self._last = comparison.sample
+        if len(self._last.camps) > 1:
+            self._save(self._last)
         self.verdict, self._reason = await self._decide(comparison)
 
     def _members(self) -> list[int]:
@@ -110,6 +147,9 @@ class DigestCommand(ServiceCheck):
         self._gaps.append(f"`digest`, since {cause}")
 
     async def _decide(self, comparison: Comparison) -> tuple[VerdictName, str]:
+        if comparison.end is End.EQUAL and not self._has_changed:
+            self._doubt = doubts.DigestUnchanged()
+            return "unknown", self._doubt.template
         if comparison.end is End.EQUAL:
             return "valid", "`digest` was equal on the members before and after the workload"
         if comparison.end is End.CHANGING:
@@ -121,17 +161,15 @@ class DigestCommand(ServiceCheck):
         excused = self.cluster.sites.keys() - comparison.sample.calls.keys()
         if obstacle := await why_not_recovered(self, excused):
             return "unknown", f"{obstacle}, which may be why {difference}"
-        return "invalid", f"after {self.system.patience_s:g} s without progress, {difference}"
+        return "invalid", f"after {self.system.patience_s:g} s without progress, {difference}. {SAVED}"
 
     # --- the result ---
 
     def judge(self, history: HistoryCheck) -> Found:
         if self.verdict == "unknown":
-            yield doubts.DigestUndecided(detail=self._reason)
+            yield self._doubt or doubts.DigestUndecided(detail=self._reason)
         elif self.verdict == "invalid":
             yield self._violation()
-        elif self._first and self._last and self._last.digests <= self._first.digests:
-            yield warnings.DigestUnchanged()
 
     def _violation(self) -> DigestMismatch:
         assert self._last is not None

@@ -111,7 +111,7 @@ def lost_writes(history: Path, when: str = "") -> LostWrites | None:
         operation=writes[0].input[0],
         together=len(together),
         span_s=[together[0].at_s, together[-1].at_s],
-        detail=f"{when}{_divergence(lost)}".lstrip(),
+        detail=f"{when}{_where_missing(lost)}".lstrip(),
         during=during,
         before=[f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in later],
     )
@@ -301,7 +301,7 @@ def _final_reads(
     return {node: read for node, read in last_reads.items() if read.call >= min(last_add, last_read)}
 
 
-def _divergence(lost: Sequence[Missing]) -> str:
+def _where_missing(lost: Sequence[Missing]) -> str:
     """Return a clause that says which nodes lack writes that others have, or "" if every loss is on all nodes."""
     holders: dict[int | None, list[frozenset[int | None]]] = defaultdict(list)  # by lacking node, for each write
     for loss in lost:
@@ -314,7 +314,7 @@ def _divergence(lost: Sequence[Missing]) -> str:
         parts.append(f"{node_name(node)} lacks {len(holders[node]):,} that {others}")
     if parts and (nowhere := sum(not loss.having for loss in lost)):
         parts.append(f"no node has the other {nowhere:,}")
-    return f" on at least one node (the replicas diverged: {', '.join(parts)})" if parts else ""
+    return f" on at least one node ({', '.join(parts)})" if parts else ""
 
 
 def _episodes(lost: Iterable[Operation], nodes: Mapping[int, int | None]) -> list[list[Write]]:

@@ -96,7 +96,7 @@ def record(check, folder, calls=()):
         with path.open("ab") as file:
             file.write(line)
 
-    check.run.folder = SimpleNamespace(history=path, root=folder)
+    check.run.folder = SimpleNamespace(history=path, root=folder, path=folder)
     recorder = check.run.recorder = Recorder(SimpleNamespace(write=append, flush=lambda: None), lanes=64)
     for call in calls:
         if call == FAULT:

@@ -142,7 +142,8 @@ class ClusterRecovery(Recovery):
         if comparison.doubt:
             return Symptom(AGREE, comparison.doubt, is_certain=False)
         sample = comparison.sample
-        return Symptom(AGREE, sample.difference, node=sample.outlier or 0, digests=sample)
+        symptom = Symptom(AGREE, sample.difference, node=sample.outlier or 0, digests=sample.outputs)
+        return symptom._replace(sample=sample) if errors_s >= self._system.patience_s else symptom
 
     async def _start_in_two_steps(self, limit_s: float) -> None:
         """Some systems serve only with all members, so the wait for the early ones may be in vain."""

@@ -92,7 +92,8 @@ class Symptom(NamedTuple):
     is_wrong_answer: bool = False  # ``check`` has printed rows, although `check_always` promises that it never does
     node: int = 0  # the one that fails, unless all together are not healthy
     has_recurred: bool = False  # it has outlasted a further start already
-    digests: Sample | None = None  # of members that differ
+    digests: dict[int, list[str]] | None = None  # the lines to show for members that differ
+    sample: Sample | None = None  # their whole outputs, which may be large, and are kept only after a patient wait
 
 
 def not_healthy(after_s: float) -> Symptom:

@@ -64,13 +64,14 @@ async def test_members_that_agree_are_asked_once_for_each_image(run, autojump_cl
     assert (result.verdict, len(result.asked)) == ("valid", PLACES)
 
 
-async def test_lasting_difference_is_waited_for_on_one_image_after_the_others(run, autojump_clock):
+async def test_lasting_difference_is_waited_for_on_one_image_after_the_others(run, tmp_path, autojump_clock):
     result = await run(diverged)
     assert (result.verdict, result.doubts) == ("digest-mismatch", [])
     assert (len(result.waited), len(set(result.asked))) == (1, PLACES)
     (finding,) = result.found
     assert finding.node == 3
     assert {node: line.split()[1] for node, (line,) in finding.digests.items()} == {1: "100", 2: "100", 3: "101"}
+    assert [path.read_text()[-3:] for path in sorted(tmp_path.rglob("*.digest.txt"))] == ["100", "100", "101"]
 
 
 async def test_fail_fast_tries_no_image_after_the_first_difference(run, autojump_clock):

@@ -88,6 +88,13 @@ def test_no_violation_is_recovered_from_a_sentence_in_the_current_format(tmp_pat
         read_verdict(tmp_path)
 
 
+def test_a_warning_that_has_become_a_doubt_leaves_a_saved_run_valid(tmp_path):
+    stored = {"verdict": "valid", "warnings": ["it printed the same"], "coded_warnings": [{"code": "digest-unchanged"}]}
+    (tmp_path / "verdict.json").write_text(json.dumps(stored))
+    (tmp_path / "params.json").write_text(json.dumps({"format": FORMAT}))
+    assert stored.items() <= read_verdict(tmp_path).record().items()
+
+
 def test_missed_faults_are_counted_from_notes_and_stay_visible():
     notes = ["kill of node 1 (missed: down)", "pause of node 2 (missed: down)"]
     result = saved_result(verdict="valid", faults={"kill": 1, "pause": 4}, faults_missed=["kill"], fault_notes=notes)

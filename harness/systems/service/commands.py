@@ -7,11 +7,11 @@ import os
 import re
 import signal
 import subprocess
-import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
@@ -22,6 +22,9 @@ from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.cluster.reaper import DAEMON_NOTE
 from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.impl.runtime.processes.supervisor import Process
+
+if TYPE_CHECKING:
+    from _hashlib import HASH
 
 KEPT_BYTES = 16 * 1024
 """Of the beginning and of the end of each stream. The manual states it."""
@@ -64,20 +67,19 @@ class Output:
 
     head: bytes = b""
     tail: bytes = b""
-    checksum: int = 0  # of all bytes in their order
     _newlines: int = 0  # from the beginning of ``head``
     _all_newlines: int = 0
     _ends_within_line: bool = False
     _sum_of_lines: int = 0
-    _open_line: int = 0  # the checksum of the line that has not ended yet
+    _open_line: HASH = field(default_factory=sha256, compare=False)  # of the line that has not ended yet
 
     def add(self, chunk: bytes) -> None:
-        self.checksum = zlib.crc32(chunk, self.checksum)
         *ended, rest = chunk.split(b"\n")
         for line in ended:
-            self._sum_of_lines += zlib.crc32(line, self._open_line) ** 2  # plain sums of similar lines often collide
-            self._open_line = 0
-        self._open_line = zlib.crc32(rest, self._open_line)
+            self._open_line.update(line)
+            self._sum_of_lines += int.from_bytes(self._open_line.digest())
+            self._open_line = sha256()
+        self._open_line.update(rest)
 
         self._all_newlines += len(ended)
         if chunk:
@@ -93,8 +95,12 @@ class Output:
 
     @property
     def digest(self) -> int:
-        """Identifies all lines in any order, since a query may return the same rows in another."""
-        return self._sum_of_lines + self._open_line**2
+        """Identifies all lines in any order, since a query may return the same rows in another.
+
+        It is the sum of their SHA-256 hashes, which has no modulus, so no line cancels another.
+        """
+        last_line = int.from_bytes(self._open_line.digest()) if self._ends_within_line else 0
+        return self._sum_of_lines + last_line
 
     @property
     def line_count(self) -> int:

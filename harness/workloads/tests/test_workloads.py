@@ -314,17 +314,16 @@ ADDS = [("add", 1, 1), ("add", 2, 1), ("add", 3, 2)]
         ([[1, 3], [1, 3]], "1 of 3 acknowledged adds is missing"),
         (
             [[1, 2, 3], [3]],
-            "2 of 3 acknowledged adds are missing on at least one node (the replicas diverged: node 2 lacks 2 that "
-            "node 1 has)",
+            "2 of 3 acknowledged adds are missing on at least one node (node 2 lacks 2 that node 1 has)",
         ),
         (
             [[1], [3]],
-            "3 of 3 acknowledged adds are missing on at least one node (the replicas diverged: node 1 lacks 1 that "
+            "3 of 3 acknowledged adds are missing on at least one node (node 1 lacks 1 that "
             "node 2 has, node 2 lacks 1 that node 1 has, no node has the other 1)",
         ),
     ],
 )
-def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, order, tmp_path):
+def test_replicas_that_lack_writes_are_named_whichever_was_read_last(reads, output, order, tmp_path):
     finals = [("read", elements, node) for node, elements in enumerate(reads, 1)][::order]
     assert getattr(lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])), "summary", "").partition(";")[0] == output
 

@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from telegraft.harness.checks.commands.digest_calls import SAME_BEGINNING
 from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
 from telegraft.harness.report.digest_section import digest_section
@@ -58,6 +57,7 @@ def prepared(tmp_path):
         check.run.display = Mock()
         check.system.is_healthy = AsyncMock()
         record(check, tmp_path, [FAULT])
+        (tmp_path / "nodes").mkdir(exist_ok=True)
         check.run.recorder.now_ns = lambda: round((1 + trio.current_time()) * 1e9)
         answering(check, before)
         await check.before_workload(1, None)
@@ -126,7 +126,7 @@ async def test_command_that_cannot_start_keeps_its_message(prepared, autojump_cl
     ("answer", "expected"),
     [
         pytest.param("100", "valid", id="equal"),
-        pytest.param("0", "valid digest-unchanged", id="constant"),
+        pytest.param("0", "unknown digest-unchanged", id="constant"),
         pytest.param(third("101"), "invalid", id="diverged"),
         pytest.param(lambda at_s, node: "b\na\n" if node == 3 else "a\nb\n", "invalid", id="order"),
         pytest.param(third(lambda at_s: "100" if at_s > 19 else "5"), "valid", id="late"),
@@ -201,8 +201,33 @@ async def test_violation_has_the_output_of_each_member_as_text(prepared, autojum
     assert outcome(check, VALID, Excuse(None, only=[DIGEST_MISMATCH])) == UNDECIDED
 
 
-async def test_long_outputs_are_shown_from_their_first_difference(prepared, autojump_clock):
+async def test_long_outputs_are_shown_where_they_differ_and_saved_whole(prepared, tmp_path, autojump_clock):
     check = await prepared()
     await compared(check, lambda at_s, node: "row\n" * 50 + f"last {node == 3}\n")
     (violation,) = merged(check, VALID).violations
-    assert violation.outputs[3] == [SAME_BEGINNING, "last True"]
+    assert violation.outputs == {1: ["line 51: last False"], 2: ["line 51: last False"], 3: ["line 51: last True"]}
+    assert "nodes 1 and 2 print `last False` in line 51, but node 3 prints `last True`" in violation.claim
+    assert (tmp_path / "nodes/3.digest.txt").read_text() == "row\n" * 50 + "last True\n"
+
+
+async def test_outputs_that_differ_before_the_workload_are_saved(prepared, tmp_path, autojump_clock):
+    with pytest.raises(SetUpFailed, match=r"nodes/N\.digest\.txt"):
+        await prepared(before=third("id 3"))
+    assert [path.read_text() for path in sorted((tmp_path / "nodes").iterdir())] == ["100", "100", "id 3"]
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected", "calls"),
+    [
+        pytest.param(lambda at_s, node: "job" if at_s > 3.5 else "0", "valid", 4, id="a queue that is drained"),
+        pytest.param("0", "unknown digest-unchanged", 9, id="constant"),
+        pytest.param((1, "error", ""), "unknown digest-unchanged", 9, id="an error is no change"),
+    ],
+)
+async def test_change_during_the_workload_counts(prepared, autojump_clock, answer, expected, calls):
+    check = await prepared()
+    answering(check, answer)
+    with trio.move_on_after(10):
+        await check.during_workload()
+    assert check.system.run_digest.await_count == calls
+    assert await compared(check, "0") == expected
