@@ -69,6 +69,10 @@ class OwnNetwork:
             self.direct_sites[number] = replace(sites[number], bind_host=direct_host, sites=self.direct_sites)
         publish_host_names({site.host_name: site.advertise_host for site in sites.values()}, self._home / "hosts")
 
+        if isinstance(self._system, DescribedService):  # before a node or a crash image depends on these links
+            self._system.plain_paths.of(self._system.folder)
+            self._system.plain_paths.of(self._home)
+
         self._scratch.mkdir()
         self._resources.callback(remove_tree, self._scratch)
         if isinstance(self._system, DescribedService) and self._system.has_direct_commands:
@@ -115,11 +119,13 @@ class OwnNetwork:
 
         program = system.program_of(site)
         image = self._images[program.image] if program.image else None
-        volumes = [program.expand(volume, site) for volume in program.keys.volumes]
+        volumes = [program.expand_path(volume, site) for volume in program.keys.volumes]
         volumes += image.config.volumes if image else ()
         if program.logs_steps:
             shared = [*shared, steps_file(site)]
+        if system.plain_paths.root:  # an image or a volume may hide it
+            shared = [*shared, system.plain_paths.root]
         root = NodeRoot(site.directory, scratch, image=image, volumes=volumes, user=program.keys.user, shared=shared)
-        for path in program.keys.files:
-            root.write_file(program.expand(path, site), program.file_content(path, site))
+        for path, content in program.keys.files.items():
+            root.write_file(program.expand_path(path, site), program.expand(content, site))
         return root

@@ -39,7 +39,6 @@ from telegraft.harness.systems.registry import (
     describe_options,
     display_name,
     load,
-    misspellings,
     option_ranges,
     reporting_errors,
 )
@@ -241,8 +240,6 @@ def params_for(
     from telegraft.harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
 
     adapter = load(system)
-    if misspelled := next(misspellings(adapter), ""):  # the run would test something else than its author intends
-        raise SystemUnusable(f"{misspelled} If the name is your own, begin it with an underscore")
     for warning in file_warnings(adapter):
         print_warning(warning)
     check_attributes(adapter)

@@ -57,6 +57,7 @@ from telegraft.harness.systems.adapter_calls import (
     describe_error,
 )
 from telegraft.harness.systems.client_log import logging_to
+from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import Site, System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
@@ -238,6 +239,8 @@ class SystemRun(Run[SystemCluster]):
         self._has_disk_faults = self.system.capabilities.disk_faults
         if self.cluster is None:  # the adapter has been loaded by now, and has set up its loggers
             self.resources.enter_context(logging_to(self.folder.client_log))
+            if isinstance(self.system, DescribedService):
+                self.resources.callback(self.system.plain_paths.close)
         else:  # a port was taken, and the files of that attempt may hold its addresses
             self._cluster_resources.close()
             del self._check_context

@@ -9,8 +9,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from difflib import get_close_matches
 from importlib.metadata import EntryPoint, entry_points
+from inspect import isfunction
 from pathlib import Path
 
 from linearizability.python_file import Neighbors, run_file, subclasses_in
@@ -22,9 +22,6 @@ from telegraft.harness.systems.system import System
 from telegraft.harness.workloads.adapter_error import MODULE, AdapterError, call_method, is_interruption
 
 GROUP = "telegraft.systems"
-
-MIN_SIMILARITY = 0.85
-"""Names that are at least this similar differ in about one letter."""
 
 BUILT_IN = {
     "chat": "telegraft.harness.chat.system:Chat",
@@ -151,17 +148,11 @@ def option_ranges(adapter: type[System]) -> dict[str, Sequence[object]]:
     return {**adapter.campaign_option_ranges, **adapter.option_ranges}
 
 
-def misspellings(adapter: type[System]) -> Iterator[str]:
-    """Describe each name in the adapter that is nearly that of an attribute of ``System`` which it does not set."""
-    own = {name for base in adapter.__mro__ if base not in System.__mro__ for name in vars(base)}
-    unset = [name for name in vars(System) if name not in own and not name.startswith("_")]
-    for name in sorted(own - vars(System).keys()):
-        if not name.startswith("_") and (meant := get_close_matches(name, unset, 1, MIN_SIMILARITY)):
-            yield f"the harness does not use `{name}` of the adapter; did you mean `{meant[0]}`?"
-
-
 def check_attributes(adapter: type[System]) -> None:
-    """Raise ``SystemUnusable`` if a class attribute has the wrong form."""
+    """Raise ``SystemUnusable`` if a class attribute has the wrong form, or an ``override`` overrides nothing."""
+    for name, member in vars(adapter).items():
+        if isfunction(member) and hasattr(member, "__override__") and not hasattr(super(adapter, adapter), name):
+            raise SystemUnusable(f"`{name}` of the adapter is marked with @override, but no base class has it")
     if problem := attributes.describe_wrong_attribute(adapter, attributes.OF_CLASS):
         raise SystemUnusable(problem)
     if any(name not in adapter.ports for name in adapter.udp_ports):

@@ -30,9 +30,6 @@ from telegraft.harness.workloads.recorded_calls import PROGRESS_TIMEOUT_S, SetUp
 QUIET_S = 0.5
 """The balances must stay the same for this long."""
 
-SUMMARY_FIELDS = ("total", "sum", "count", "version", "revision", "timestamp", "status")
-"""Numbers that a response may have beside its balances. A transfer to one of them could destroy money."""
-
 FORM = 'It must return only the balances, as in {"ann": 60, "bob": 40}. In [http], select them with `reply`'
 
 CREATE = "The system must create at least two accounts, one with a balance of 1 or more, before the workload begins"
@@ -86,9 +83,7 @@ async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, 
 
     if isinstance(reply, list) and not all(isinstance(row, list | tuple | dict) for row in reply):
         raise _failure(joined(f"{returned}, which does not name the accounts", FORM))
-    for account, balance in balances.items():
-        if account in SUMMARY_FIELDS:
-            raise _failure(joined(f"{returned}, in which {account!r} does not seem to be an account", FORM))
+    for balance in balances.values():
         if balance is None or balance < 0:
             raise _NotReady(joined(returned, "Every account must begin with a balance of 0 or more"))
     if len(balances) < 2 or max(balance or 0 for balance in balances.values()) < 1:

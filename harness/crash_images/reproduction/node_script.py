@@ -15,6 +15,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from telegraft.harness.systems.service.plain_paths import PlainPaths
+
 SCRIPT = "start.sh"
 
 FIND_IMAGE = (
@@ -78,6 +80,7 @@ class Launch:
     user: tuple[int, int] | None = None  # with its group
     container_image: Path | None = None
     file_prefix: str = "file"  # of the copies of ``files`` beside the script
+    plain_paths: PlainPaths = field(default_factory=PlainPaths)
 
     def write(self, folder: Path) -> None:
         """Write the script into the folder that has the image ``data``."""
@@ -121,10 +124,25 @@ class Launch:
         """Yield each source as a shell word, with its target."""
         yield from ((f'"$copy"{shlex.quote(str(volume))}', volume) for volume in self.volumes)
         yield from ((f'"$image/{self.file_prefix}-{number}"', path) for number, path in enumerate(self.files, 1))
+        if self.plain_paths.root:
+            yield '"$links"', self.plain_paths.root
+
+    def _restore_links(self) -> Iterator[str]:
+        """The commands and the node's files may have the run's plain paths, whose links have ended with it."""
+        if not (root := self.plain_paths.root):
+            return
+        yield 'export links="$(mktemp -d -p /dev/shm)"'
+        for place, real in self.plain_paths.stand_ins.items():
+            folder = f'"$links/{place.relative_to(root)}"'
+            yield f"mkdir -p {folder}"
+            yield f"find {shlex.quote(str(real))} -mindepth 1 -maxdepth 1 -exec ln -st {folder} {{}} + || true"
+        for link, real in self.plain_paths.links.items():
+            yield f'ln -sT {shlex.quote(str(real))} "$links/{link.relative_to(root)}"'
 
     def on_host(self) -> Iterator[str]:
         """Yield the lines that run the node's commands until its server exits."""
         yield from self._require_plain_path()
+        yield from self._restore_links()
         texts = [*(word for command in self.commands for word in command), *self.files.values()]
         if folders := _program_folders(texts):
             yield f'export PATH={shlex.quote(os.pathsep.join(folders))}:"$PATH"'
@@ -150,6 +168,7 @@ class Launch:
     def in_container(self, options: str) -> Iterator[str]:
         """Yield the lines that run the node's container with these further options of ``docker run``."""
         yield from self._require_plain_path()
+        yield from self._restore_links()
         program, *arguments = map(self._word, self.commands[0])
         words = ["exec docker run --rm", options]
         if self.user:

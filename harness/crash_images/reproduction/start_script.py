@@ -49,10 +49,11 @@ def _as_in_run(system: System, site: Site, node: SupervisedNode) -> Launch:
     if isinstance(system, DescribedService):
         program = system.program_of(site)
         launch.container_image = program.image
-        for name in program.keys.files:
-            path = machine.root.working_directory / program.expand(name, site)
+        launch.plain_paths = system.plain_paths
+        for name, content in program.keys.files.items():
+            path = machine.root.working_directory / program.expand_path(name, site)
             if not any(map(path.is_relative_to, (site.directory, *launch.volumes))):
-                launch.files[path] = program.file_content(name, site)
+                launch.files[path] = program.expand(content, site)
     return launch
 
 

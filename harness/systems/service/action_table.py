@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
-from difflib import get_close_matches
 
 from pydantic import BaseModel, ConfigDict
 
@@ -13,6 +12,10 @@ from telegraft.harness.faults.families.adapter_fault import NAME, AdapterFault
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.params.base import RESERVED_FAULT_NAMES
 from telegraft.harness.systems.service.value_types import Location, Words
+
+SHELLS = ("sh", "bash", "dash")
+
+SCRIPT_OPTION = re.compile(r"-[a-z]*c[a-z]*")
 
 
 class Action(BaseModel):
@@ -47,14 +50,14 @@ def action_mistakes(actions: Mapping[str, Action]) -> Iterator[tuple[Location, s
         for key, words in action.commands.items():
             if not words:
                 yield ["action", name, key], f"`{key}` is empty; give a command, or remove the key"
-            if misspelled := _like_node_dir(" ".join(words)):
-                yield ["action", name, key], f"`${misspelled}` is not set; did you mean `$NODE_DIR`?"
 
 
-def _like_node_dir(command: str) -> str:
-    """Return a variable that seems meant as ``$NODE_DIR``. In a shell, ``$NODEDIR/data`` is the host's /data."""
-    used = set(re.findall(r"\$\{?(\w+)", command)) - {"NODE_DIR", *os.environ, *re.findall(r"(\w+)=", command)}
-    return next((name for name in sorted(used) if get_close_matches(name.upper(), ["NODE_DIR"], cutoff=0.8)), "")
+def with_nounset(words: list[str]) -> list[str]:
+    """Make an unset variable an error in the script of ``sh -c``, where ``$NODEDIR/data`` would be the host's /data."""
+    for at, word in enumerate(words):
+        if SCRIPT_OPTION.fullmatch(word) and os.path.basename(words[0]) in SHELLS:
+            return [*words[:at], "-u", *words[at:]]
+    return words
 
 
 def action_commands(actions: Mapping[str, Action]) -> dict[tuple[str, ...], list[str]]:

@@ -20,7 +20,7 @@ from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.systems.adapter_calls import FAILOVER_SHARE
 from telegraft.harness.systems.reply_limits import noting_refusals
-from telegraft.harness.systems.service.action_table import action_commands, declared_faults, method_name
+from telegraft.harness.systems.service.action_table import action_commands, declared_faults, method_name, with_nounset
 from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
 from telegraft.harness.systems.service.commands import Call, Invocation
 from telegraft.harness.systems.service.description import (
@@ -35,6 +35,7 @@ from telegraft.harness.systems.service.description import (
 from telegraft.harness.systems.service.http_client import HttpClient, SeenStatuses
 from telegraft.harness.systems.service.load_client import LoadClient
 from telegraft.harness.systems.service.node_program import NodeProgram
+from telegraft.harness.systems.service.plain_paths import PlainPaths
 from telegraft.harness.systems.service.replies import typed_reply
 from telegraft.harness.systems.system import NotDone, Site, System, UnknownOutcome
 from telegraft.harness.workloads.adapter_error import AdapterError
@@ -86,7 +87,7 @@ def _action_method(place: tuple[str, ...], words: list[str]) -> Callable[[Descri
     async def method(service: DescribedService, site: Site) -> None:
         call = Call()
         try:
-            await service.run_command(words, call, site)
+            await service.run_command(with_nounset(words), call, site)
         finally:
             if call.status != 0:
                 call.log(method_name(place), f"{site.host_name}:")
@@ -138,6 +139,7 @@ class DescribedService(System):
         self._idle: dict[str, list[Client]] = defaultdict(list)  # by host
         self._claimants: list[int] = []  # the nodes that say that they lead, the newest last
         self.statuses = SeenStatuses()
+        self.plain_paths = PlainPaths()
         self._has_seen_follower = False
         self._has_seen_rivals = False
         self._has_had_answer = False
@@ -153,13 +155,14 @@ class DescribedService(System):
     def programs(self) -> dict[str, NodeProgram]:
         """What the nodes of each tier run, beginning with the front."""
         top = self.description
-        programs = {FRONT: NodeProgram(top, self.folder, top.variables)}
+        programs = {FRONT: NodeProgram(top, self.folder, self.plain_paths, top.variables)}
         for name, tier in top.tier.items():
             inherited = {
                 "environment": top.environment | tier.environment,
                 "scratch_files": top.scratch_files + tier.scratch_files,
             }
-            programs[name] = NodeProgram(tier.model_copy(update=inherited), self.folder, top.variables)
+            keys = tier.model_copy(update=inherited)
+            programs[name] = NodeProgram(keys, self.folder, self.plain_paths, top.variables)
         return programs
 
     def program_of(self, site: Site) -> NodeProgram:
@@ -175,10 +178,10 @@ class DescribedService(System):
         front = self.programs[FRONT]
         for key in (LOAD, "check", "digest", "client"):
             words = getattr(self.description, key)
-            if words and (problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {})):
+            if words and (problem := front.missing_executable(words[0])):
                 return problem if key == "client" else f"`{key}`: {problem}"
         for place, words in action_commands(self.description.action).items():
-            if problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {}):
+            if problem := front.missing_executable(words[0]):
                 return at_line(self.file, place, f"`{place[-1]}`: {problem}")
         return ""
 
@@ -238,7 +241,7 @@ class DescribedService(System):
 
     async def run_command(self, words: Sequence[str], call: Call, site: Site) -> None:
         """Run a command that has the variables of ``check``. No link fault affects it."""
-        variables = self._address_variables(site, site.bind_host) | {"NODE_DIR": str(site.directory)}
+        variables = self._address_variables(site, site.bind_host) | {"NODE_DIR": self.plain_paths.of(site.directory)}
         invocation = self.programs[FRONT].invocation(words, site, variables)
         await call.run(invocation, self.use_direct_addresses)
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from functools import cached_property
-from itertools import chain, islice
+from itertools import chain, islice, product
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
@@ -21,7 +21,7 @@ from telegraft.harness.params.base import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from telegraft.harness.systems.service.action_table import ACTION_KEYS, Action, action_commands, action_mistakes
 from telegraft.harness.systems.service.http_request import RequestTemplate, body_text
 from telegraft.harness.systems.service.protocol_file import protocol_path, why_unusable
-from telegraft.harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
+from telegraft.harness.systems.service.shell_syntax import scripts_with_crlf, shell_words, unquoted_operator
 from telegraft.harness.systems.service.value_types import Location, Seconds, Text, Words, matching
 from telegraft.harness.systems.service.variables import (
     DOLLAR,
@@ -350,25 +350,17 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
 
     tiers = [("tier", name) for name in _keys(content, ["tier"])]
     actions = [("action", name) for name in _keys(content, ["action"])]
-    misplaced = Description.model_fields.keys() - content.keys()
-    outer_keys: dict[tuple[str, ...], set[str]] = dict.fromkeys([("http",), *actions], misplaced)
-    for name in ("environment", "files"):
-        outer_keys[name,] = misplaced
-        for tier in tiers:
-            outer_keys[tier] = misplaced - Tier.model_fields.keys()
-            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - set(_keys(content, tier))
-    for table, outer in outer_keys.items():
-        for key in _keys(content, table):
-            if key in outer:
-                yield (*table, key), f"`{key}` must come before [{'.'.join(table)}], or it belongs to that table"
-
     expected: dict[tuple[str, ...], list[str]] = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
     expected |= {table: list(Tier.model_fields) for table in tiers}
     expected |= {table: list(ACTION_KEYS) for table in actions}
     expected |= {("http", name): list(HttpOperation.model_fields) for name in HTTP_OPERATIONS}
     for location, known in expected.items():
         for key in _keys(content, location):
-            if key not in known:
+            if key in known:
+                continue
+            if location and key in Description.model_fields.keys() - content.keys():
+                yield (*location, key), f"`{key}` must come before [{'.'.join(location)}], or it belongs to that table"
+            else:
                 similar = get_close_matches(key, known, 1, 0.75)
                 advice = f"did you mean `{similar[0]}`?" if similar else f"expected any of {', '.join(known)}"
                 advice = ADVICE_FOR_KEYS.get(key, advice)
@@ -387,13 +379,13 @@ def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:
     elif error["type"] == "model_type":
         reason = 'expected a table, as in { request = "GET /keys/$key" }'
     elif error["type"] == "missing":
-        reason = "a value is required"
+        reason = "a value is required" + (" before the first table" if len(error["loc"]) == 1 else "")
     return error["loc"], f"`{name}`: {reason[0].lower()}{reason[1:]}"
 
 
 def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
     if not service.command and not service.image:
-        yield ["command"], "give a `command` or an `image`" + (" before the first table" if service.tier else "")
+        yield ["command"], "give a `command` or an `image` before the first table"
     yield from _tier_mistakes(service.tier)
     yield from action_mistakes(service.action)
     yield from _load_and_check_mistakes(service)
@@ -473,22 +465,24 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
 def _warnings(service: Description) -> Iterator[tuple[Location, str]]:
     if service.load and "model" in service.model_fields_set:
         yield ["model"], f"`load` replaces the workload of `model`, which is checked only with --model {service.model}"
+    for table, key in product(("environment", "files"), ("check", "digest", "protocol")):
+        entry = getattr(service, table).get(key, "")
+        if entry and not getattr(service, key) and (key != "protocol" or names_file(entry)):
+            yield [table, key], f"`{key}` is an entry of [{table}]. If it is meant as a key, move it above that table"
 
 
 def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what would not do what it seems to do. ``content`` still has the quotes of the commands."""
     yield from _ignored_operators(content)
-    clients = {"client": service.client, LOAD: service.load, "check": service.check, "digest": service.digest}
-    yield from _command_mistakes(service, clients, content, service.variables)
+    yield from _command_mistakes(service, content, service.variables)
     for name, tier in service.tier.items():
-        for location, message in _command_mistakes(tier, {}, content["tier"][name], service.variables):
+        for location, message in _command_mistakes(tier, content["tier"][name], service.variables):
             yield ["tier", name, *location], message
-    for name, action in service.action.items():
+    for name in service.action:
         written = content["action"][name]
-        in_words = _command_mistakes(NodeKeys(), action.commands, written, service.variables)
+        in_words = _command_mistakes(NodeKeys(), written, service.variables)
         for location, message in chain(_ignored_operators(written), in_words):
             yield ["action", name, *location], message
-    yield from _constants_in_requests(service)
 
 
 def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
@@ -515,7 +509,7 @@ def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Locati
 
 
 def _command_mistakes(
-    service: NodeKeys, clients: dict[str, list[str]], content: dict[str, Any], variables: Sequence[str]
+    service: NodeKeys, content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
     own_variables = {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD}
     for key, own in (own_variables | dict.fromkeys(("check", "digest", *ACTION_KEYS), OF_CHECK)).items():
@@ -526,38 +520,9 @@ def _command_mistakes(
                 advice = "`$steps` names the log of steps only with the key `protocol`, before the first table"
             yield [key], f"{message}. {advice}"
 
-    node_key = "entrypoint" if service.entrypoint else "command"
-    for key, words in ((node_key, service.entrypoint or service.command), *clients.items()):
-        assignment = ASSIGNMENT.match(words[0]) if words else None
-        may_be_argument = key == "command" and service.image and service.entrypoint is None  # of the image's program
-        if assignment and (assignment[0].isupper() or not may_be_argument):
-            advice = "Use [environment], or name the `entrypoint`" if may_be_argument else "Put `env` before it"
-            yield [key], f"no shell runs `{key}`, so `{assignment[0]}...` sets no variable. {advice}"
-
     for key in ("volumes", "scratch_files", "files"):
         if unknown := [each for path in getattr(service, key) for each in unknown_variables(path, variables)]:
             yield [key], f"a path in `{key}` has {_some(unknown)}, which is not replaced. The variables are {LISTED}"
-
-
-def _constants_in_requests(service: Description) -> Iterator[tuple[Location, str]]:
-    for name, operation in service.http.items():
-        if unknown := operation.template.unreplaced_in_headers():
-            message = f"a header of `{name}` has {_some(unknown)}, which is not replaced"
-            yield ("http", name, "headers"), f"{message}. Write {DOLLAR} for a dollar sign"
-        if unknown := operation.template.unreplaced_in_body():
-            message = f"the body of `{name}` has {_some(unknown)}, which is not replaced"
-            yield ("http", name, "body"), f"{message}. Write {DOLLAR} for a dollar sign"
-        if _repeats_idempotency_key(service.model, name, operation):
-            message = f"different calls of `{name}` get the same idempotency key, so a correct service would drop some"
-            yield ("http", name, "headers"), f'{message}. Use "$key-$value", with the model counter or a set'
-
-
-def _repeats_idempotency_key(model: str, f: str, operation: HttpOperation) -> bool:
-    used = operation.template.idempotency_variables()
-    if used is None or len(REQUEST_VARIABLES[f]) < 2:  # only an update has more variables than its key
-        return False
-    needed = {"key", "value"} if model == "counter" else {"value"}
-    return model == "eventual-counter" or not used >= needed
 
 
 def _some(words: list[str]) -> str:

@@ -23,7 +23,6 @@ FORM = "application/x-www-form-urlencoded"
 TEXT = "text/plain; charset=utf-8"
 
 JSON_STRING = re.compile(r'("(?:\\.|[^"\\])*")')
-JSON_KEY = re.compile(r'"\$\w+"\s*:')
 FORM_START = re.compile(r"[\w.%$\[\]{}-]+=")
 HEADER_NAME = re.compile(r"[\w!#%&'*+.^`|~-]+", re.ASCII)
 HEADER_VALUE = re.compile(r"[\t -~]*")
@@ -94,21 +93,6 @@ class RequestTemplate:
         for text in (*self._headers.values(), self._body or ""):
             used.update(name for name in _template(text).get_identifiers() if name in VARIABLES)
         return line.is_valid() and used == set(variables)
-
-    def unreplaced_in_headers(self) -> list[str]:
-        """Return what looks like a variable in a header but is none, such as ``$TOKEN``."""
-        names = (name for text in self._headers.values() for name in _template(text).get_identifiers())
-        return [f"${name}" for name in names if name not in VARIABLES]
-
-    def unreplaced_in_body(self) -> list[str]:
-        """The same for the values in the body, such as "$uuid"."""
-        values = JSON_KEY.sub("", self._body or "")
-        return [f"${name}" for name in _template(values).get_identifiers() if name not in VARIABLES]
-
-    def idempotency_variables(self) -> set[str] | None:
-        """Return the variables in the header with an idempotency key, or None if there is no such header."""
-        keys = [text for name, text in self._headers.items() if name.lower().endswith("idempotency-key")]
-        return set(_template(keys[0]).get_identifiers()) if keys else None
 
     def mistakes(self, f: str) -> Iterator[tuple[str, str]]:
         """Yield the key and the description of each mistake in the headers and the body of the operation ``f``."""

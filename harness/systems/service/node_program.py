@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -14,7 +14,7 @@ from telegraft.harness.cluster import step_log
 from telegraft.harness.cluster.machines.image import ImageConfig, ImageError, read_config
 from telegraft.harness.systems.service.commands import Invocation
 from telegraft.harness.systems.service.description import NodeKeys
-from telegraft.harness.systems.service.paths_in_commands import UnsafePath, substitute_file, substitute_word
+from telegraft.harness.systems.service.plain_paths import PlainPaths
 from telegraft.harness.systems.service.shell_syntax import sets_variable
 from telegraft.harness.systems.service.variables import (
     LISTED,
@@ -42,6 +42,7 @@ def steps_file(site: Site) -> Path:
 class NodeProgram:
     keys: NodeKeys
     folder: Path  # that of the file
+    plain_paths: PlainPaths
     variables: tuple[str, ...] = NAMES
 
     @property
@@ -86,23 +87,9 @@ class NodeProgram:
         except ImageError as error:
             return str(error)
 
-        if problem := self.unsafe_folder([*self._image_command(), *self._written_command], self.keys.files):
-            return problem
         if self.image is not None:
             return ""
         return self.missing_executable(self._written_command[0], self.keys.environment.get("PATH", ""))
-
-    def unsafe_folder(self, words: Sequence[str], files: Mapping[str, str]) -> str:
-        """Return why the path of the file's folder cannot be put into this command or these files, or ""."""
-        values = {"here": str(self.folder)}
-        try:
-            for position, word in enumerate(words):
-                substitute_word(word, values, words[:position])
-            for name, content in files.items():
-                substitute_file(name, content, values)
-        except UnsafePath as error:
-            return str(error)
-        return ""
 
     def missing_executable(self, written: str, path: str = "") -> str:
         """Return why a program cannot be run on this machine, or ""."""
@@ -111,22 +98,24 @@ class NodeProgram:
         program = self.local(self._expand_here(written))
         if shutil.which(program, path=self._expand_here(path) or None):
             return ""
+        if "=" in written:
+            return f"{written} is not a program. To set a variable, put `env` before it"
         return f"{program} is not an executable file" if "/" in program else f"{program} is not on PATH"
 
     def command(self, site: Site) -> list[str]:
         values = self._variables(site)
         line: list[str] = []
         for word in self._image_command():
-            line += self._arguments(word, self._without_image_variables(values, word), line)
+            line += self._arguments(word, self._without_image_variables(values, word))
         for word in self._written_command:
-            line += self._arguments(word, values, line)
+            line += self._arguments(word, values)
         if self.image is None:
             line[0] = self.local(line[0])
         return line
 
-    def _arguments(self, word: str, values: Mapping[str, str], before: Sequence[str]) -> list[str]:
+    def _arguments(self, word: str, values: Mapping[str, str]) -> list[str]:
         is_list = word in ("$peers", "${peers}") and self.keys.peer_separator.isspace()
-        return substitute(word, values).split() if is_list else [substitute_word(word, values, before)]
+        return substitute(word, values).split() if is_list else [substitute(word, values)]
 
     def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
         """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
@@ -138,9 +127,9 @@ class NodeProgram:
         """Replace the variables of a node."""
         return substitute(text, self._variables(site))
 
-    def file_content(self, name: str, site: Site) -> str:
-        """Return the content of one of ``files``, which has this name in the TOML file."""
-        return substitute_file(name, self.keys.files[name], self._variables(site))
+    def expand_path(self, path: str, site: Site) -> str:
+        """The same for a path that no program reads, and which therefore names the real folders."""
+        return substitute(path, self._variables(site, str))
 
     def client_command(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> list[str]:
         """Return a command that is no node. A script in a word keeps the variables that it sets, as in ``id=7``."""
@@ -148,7 +137,7 @@ class NodeProgram:
         line: list[str] = []
         for word in words:
             unset = {name: value for name, value in values.items() if not sets_variable(word, name)}
-            line.append(substitute_word(word, unset, line))
+            line.append(substitute(word, unset))
         return [self.local(line[0]), *line[1:]]
 
     def invocation(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> Invocation:
@@ -157,15 +146,19 @@ class NodeProgram:
 
     def expand_pattern(self, pattern: str, site: Site) -> str:
         """Replace the variables of a node in a pattern for paths. Their values match only themselves."""
-        return substitute(pattern, {name: glob.escape(value) for name, value in self._variables(site).items()})
+        values = self._variables(site, str)
+        return substitute(pattern, {name: glob.escape(value) for name, value in values.items()})
 
     def _expand_here(self, text: str) -> str:
         return substitute(text, {"here": str(self.folder)})
 
-    def _variables(self, site: Site) -> dict[str, str]:
-        peers = [substitute(self.keys.peer, self._peer_variables(peer)) for peer in site.sites.values()]
-        steps = {STEPS: str(steps_file(site))} if STEPS in self.variables else {}
-        return self._peer_variables(site) | steps | {"peers": self.keys.peer_separator.join(peers)}
+    def _variables(self, site: Site, spell: Callable[[Path], str] | None = None) -> dict[str, str]:
+        """``spell`` gives the text of a path, instead of its plain one."""
+        spell = spell or self.plain_paths.of
+        here = {"here": spell(self.folder)}
+        peers = [substitute(self.keys.peer, self._peer_variables(peer) | here) for peer in site.sites.values()]
+        steps = {STEPS: spell(steps_file(site))} if STEPS in self.variables else {}
+        return self._peer_variables(site) | here | steps | {"peers": self.keys.peer_separator.join(peers)}
 
     def _peer_variables(self, site: Site) -> dict[str, str]:
         return {
@@ -173,7 +166,6 @@ class NodeProgram:
             "id": str(number_in_tier(site)),
             "address": site.advertise_host,
             "nodes": str(len(site.sites)),
-            "here": str(self.folder),
         }
 
     def advice(self, log_tail: str) -> str:

@@ -23,13 +23,12 @@ SYNTAX = re.compile(r"^[#|;&]|^\d?[<>]|^~/|[|;&]$|&&|\|\||>[>/&]|\$\(|`")
 IGNORED_SYNTAX = re.compile(r"&&|\|\||[|&;<>()`*\n]")
 """Anywhere outside the quotes of ``load`` or ``check``. A script ignores further arguments, and seems to succeed."""
 
-OPERATOR = re.compile(r"#|;|&&?|\|[|&]?|[\d&]?(?:<|>>?)(?:&\d|/\S*)?")
-"""A whole word of a list. A list has no quotes that would tell syntax from data, so less is refused."""
+CONNECTIVES = ("&&", "||")
+SEPARATORS = ("|", ";", "<")
+"""The words of an array that would hide a command or its input. A separator is data in ``psql -F |`` and ``{} ;``."""
 
 VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 """A variable where a value begins. Elsewhere, a dollar sign may be part of a name, as in Java's ``Outer$Inner``."""
-
-ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
 COMMAND_START = r"(?:^|[\n;&|({]|\b(?:do|then|else|while|export|local)\s)\s*(?:\w+=\S*\s+)*"
 
@@ -68,18 +67,15 @@ def unquoted_operator(command: str) -> str:
 def shell_words(command: str | Sequence[object], variables: Collection[str] = NAMES) -> list[str]:
     """Return the words that only a shell would understand. A text must have balanced quotes."""
     if not isinstance(command, str):
-        words = list(map(str, command))
+        words = [str(word) for word in command]
         if words[-1:] == [";"]:  # as that of find, which hides no other word
             del words[-1]
-        return [
-            word for before, word in pairwise(["", *words]) if OPERATOR.fullmatch(word) and not _is_value(word, before)
-        ]
+        return [word for before, word in pairwise(["", *words]) if _is_operator(word, before)]
     return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word, variables)]
 
 
-def _is_value(word: str, before: str) -> bool:
-    """Return whether a word may be a separator that an option takes, as in ``psql -F |``."""
-    return len(word) == 1 and before.startswith("-")
+def _is_operator(word: str, before: str) -> bool:
+    return word in CONNECTIVES or (word in SEPARATORS and not before.startswith("-") and "{}" not in before)
 
 
 def _is_syntax(word: str, variables: Collection[str]) -> bool:

@@ -88,7 +88,6 @@ async def test_transfers_wait_for_the_last_account(autojump_clock):
         (lambda node: [9, 1], "does not name the accounts"),
         (lambda node: {"a": 9, "b": node}, "All nodes must show the same"),
         (lambda node: {"accounts": [4, 5]}, "select them with `reply`"),
-        (lambda node: {"a": 4, "b": 5, "total": 9}, "'total' does not seem to be an account"),
         (lambda node: 1 / 0, "failed at node 1: ZeroDivisionError"),
     ],
 )

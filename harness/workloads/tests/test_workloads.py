@@ -28,7 +28,7 @@ from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.systems import NotDone, Request, System, Workload
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.adapters.postgresql import PostgreSQL
-from telegraft.harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
+from telegraft.harness.systems.registry import SystemUnusable
 from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
 from telegraft.harness.verdict.checker_process import check_history, check_in_subprocess
@@ -142,17 +142,15 @@ def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tm
 
 
 @pytest.mark.long
-def test_a_misspelled_attribute_is_refused_and_other_names_are_not(tmp_path):
+def test_an_adapter_may_have_any_names_but_an_override_must_exist(tmp_path):
     def params_with(name, attributes):
         (tmp_path / name).write_text(OWN.read_text().replace("set_up_first = True", attributes))
         return params_for(ChatParams(seed=1, faults=()), str(tmp_path / name), "", [])
 
-    with pytest.raises(
-        SystemUnusable, match="does not use `own_adresses` of the adapter; did you mean `own_addresses`"
-    ):
-        params_with("typo.py", "own_adresses = True")
-    params_with("mine.py", "option_range = port = retries = _udp_ports = 1")  # it sets the plurals too
-    assert not [warning for name in BUILT_IN for warning in misspellings(load(name))]
+    marked = "from typing import override as _override\n    @_override\n    def {}(self): return ''"
+    with pytest.raises(SystemUnusable, match="`verison` of the adapter is marked with @override"):
+        params_with("typo.py", marked.format("verison"))
+    assert params_with("mine.py", f"port = option = model = closed = 1\n    {marked.format('version')}").operations
 
 
 # --- set_up before health ---

@@ -86,7 +86,6 @@ def result_of(check):
         ('digest = ""', "`digest` is empty"),
         ('digest = "cat $NODE_DIR/log | cksum"', "no shell runs `digest`"),
         ('digest = "cat $HOME/log"', "no shell runs `digest`"),
-        ('digest = "A=1 cat"', "sets no variable"),
         ('digest = "sh hash.sh"', "Windows line endings"),
         ('[tier.db]\ncommand = "true"\ndigest = "true"', "must come before"),
     ],

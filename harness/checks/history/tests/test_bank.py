@@ -35,10 +35,10 @@ def test_bank_is_paged_if_new_accounts_only_replace_others(tmp_path, is_toml, la
     assert outcome(check, invalid()) == "invalid"
 
 
-@pytest.mark.parametrize("unusable", [{"a": 1}, {"a": 0.99, "b": 0}, {"a": 5, "b": -0.01}, {"a": 1, "total": 1}])
+@pytest.mark.parametrize("unusable", [{"a": 1}, {"a": 0.99, "b": 0}, {"a": 5, "b": -0.01}])
 async def test_two_accounts_and_a_balance_of_one_are_the_least(unusable, autojump_clock):
     check = check_of(Bank, cluster_of(), MemoryStore("bank-total"))
-    check.system.balances = {"a": 1, "b": 0}
+    check.system.balances = {"a": 1, "total": 0}  # an account may have any name
     await check.before_workload(1, None)
     check.system.balances = unusable
     with pytest.raises(SetUpFailed):

@@ -25,14 +25,11 @@ def file_with(tmp_path, tables, name="store.toml"):
         ('[action.a]\nrun = "true | cat"', 5, "no shell runs `run`"),
         ('[action.a]\nwhile_down = "rm $NODE_DIR/*"', 5, "would get `\\*` as plain text"),
         ('[action.a]\nrun = "echo $UNIQUE"', 5, "would get `\\$UNIQUE` as plain text"),
-        ('[action.a]\nwhile_down = "rm -rf $NODEDIR/data"', 5, "did you mean `\\$NODE_DIR`"),
-        ("[action.a]\nwhile_down = \"sh -c 'rm -rf ${node_dir}/data'\"", 5, "did you mean `\\$NODE_DIR`"),
-        ('[action.a]\nrun = "A=1 true"', 5, "sets no variable"),
+        ('[action.a]\nwhile_down = "ls $NODEDIR/data"', 5, "would get `\\$NODEDIR/data` as plain text"),
         ('[action.a]\nrun = "sh crlf.sh"', 5, "Windows line endings"),
         ('[action.a]\nrun = ""', 5, "`run` is empty"),
         ('[action.a]\nwhile-down = "true"', 5, "did you mean `while_down`"),
         ('[action.a]\nrun = "true"\npatience_s = 3', 6, "must come before \\[action.a\\]"),
-        ('[environment]\naction = "serve"', 5, "must come before \\[environment\\]"),
         ("[action.a]", 4, "a `run`, a `while_down` or both"),
         ('[action]\nrun = "true"', 5, "as in \\[action.compact\\]"),
         ('run = "true"', 4, "belongs in a table"),
@@ -52,9 +49,12 @@ def test_a_missing_program_names_its_line(tmp_path):
     assert service.missing().endswith("line 5: `run`: no-such-program is not on PATH")
 
 
-def test_a_script_may_have_its_own_variable_that_resembles_node_dir(tmp_path):
-    script = "sh -c 'node_dir=$NODE_DIR/data; rm -r $node_dir $NODE_NAME'"
-    assert adapter_for(file_with(tmp_path, f'[action.a]\nwhile_down = "{script}"')).faults
+@pytest.mark.parametrize("shell", ["sh -c", "/bin/bash --norc -o pipefail -ec"])
+async def test_a_script_fails_on_an_unset_variable_and_may_have_any_of_its_own(shell, tmp_path):
+    script = "for node_id in 1; do echo $node_id ${OPTIONAL:-}; done; echo $NODEDIR/data"
+    service = adapter_for(file_with(tmp_path, f"[action.a]\nrun = \"{shell} '{script}'\""))()
+    with pytest.raises(NotDone, match="NODEDIR"):
+        await getattr(service, service.faults[0].run)(Site(1, tmp_path, {}, {}))
 
 
 def test_actions_are_default_faults_that_a_replay_needs(tmp_path):

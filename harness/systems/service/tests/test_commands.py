@@ -39,14 +39,12 @@ def output(*chunks):
     ("text", "error"),
     [
         ('load = "true"', "line 3: `load` needs a `check`"),
-        ('load = "true"\n[environment]\ncheck = "true"', "line 5: `check` must come before"),
+        ('load = "true"\n[environment]\ncheck = "true"', "`load` needs a `check` before the first table"),
         ('check = "true"', "or a `load`"),
         ('client = "cat"\ncheck = ""', "`check` is empty"),
         ('client = "cat"\ncheck_always = true', "needs a `check`"),
         (f"{BOTH}has_leader = true", "needs leader"),
         (f'{BOTH}[tier.db]\ncommand = "true"\ncheck_always = true', "must come before"),
-        (f"{BOTH}[environment]\ncheck_always = true", "must come before"),
-        ('client = "cat"\n[files]\ncheck = "true"', "must come before"),
     ],
 )
 def test_incomplete_file_is_refused(tmp_path, text, error):
@@ -96,7 +94,6 @@ def with_command(folder, key, command):
         ("sh -c 'true\ntrue'\r\nsh b.sh", "second line"),
         ("sh a.sh # orders", "`#`"),
         ("grep -rs bad ~/data $DATA", "`~/data`, `$DATA`"),
-        ("A=1 psql", "Put `env` before it"),
         (["sh", "a.sh", "&&", "sh", "b.sh"], "`&&`"),
     ],
 )

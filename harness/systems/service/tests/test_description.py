@@ -1,6 +1,7 @@
 """A file becomes an adapter, or an error that names the line of its mistake."""
 
 import json
+from contextlib import closing
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -53,7 +54,8 @@ def second_of_two():
         ("null =", "nul =", r"`null`\? See `telegraft manual reference/system_file`"),
         ("write =", "wirte =", "line 9: unknown key 'wirte'; did you mean `write`"),
         ("[http]", "[https]", "line 6: unknown key 'https'"),
-        ("[http]", "[environment]\nuser = 'x'\n[http]", "line 7: `user` must come before"),
+        ("write =", "user = 'x'\nwrite =", "line 9: `user` must come before"),
+        ("port = 80", "[environment]\nport = 80", "`port`: a value is required before the first table"),
         ("port = 80", "port = 80000", "line 4: `port`: input should be less"),
         ("port = 80", "", "toml: `port`: a value is required"),
         ("port = 80", "port = ", "at line 4"),
@@ -144,7 +146,8 @@ def test_folder_of_the_file_is_plain_text(tmp_path):
     folder.mkdir()
     (folder / "store.toml").write_text(f'command = "$here/server"\nscratch_files = ["$here/$name/*"]{REST}')
     service = load(str(folder / "store.toml"))()
-    assert service.commands(second_of_two()) == [[f"{folder}/server"]]
+    with closing(service.plain_paths):
+        assert Path(service.commands(second_of_two())[0][0]).resolve() == folder / "server"
 
     (pattern,) = scratch_patterns(service, second_of_two())
     assert fnmatchcase(f"{folder}/node2/cache", pattern)
@@ -194,9 +197,7 @@ def test_own_command_of_an_image_keeps_the_variables_that_the_image_sets(adapter
         ("cd data; init && server | tee", "`data;`, `&&`, `|`"),
         ("server --dir=$HOME/a ~/b $(hostname)", "`--dir=$HOME/a`, `~/b`, `$(hostname)`"),
         ("sh -c 'server' > \"a log\"", "`>`"),
-        ("MODE=fast server", "`MODE=...`"),
-        (["server", ">", "log", "2>&1", "&"], "`>`, `2>&1`, `&`"),
-        (["server", ">/dev/null"], "`>/dev/null`"),
+        (["init", "-v", "&&", "server", "<", "input", "|", "tee"], "`&&`, `<`, `|`"),
     ],
 )
 def test_shell_syntax_is_refused(adapter, key, command, named):
@@ -216,15 +217,28 @@ def test_shell_syntax_is_refused(adapter, key, command, named):
         "server --url=http://a/?b=1&c=2#d --peers=a;b Outer$Inner lib/* mode=fast $here/$id ${}id",
         ["sh", "-c", "init && server > log"],
         ["server", "#general", "<config/>", 1],
+        ["redis-cli", "XREADGROUP", "STREAMS", "jobs", ">", "#"],
+        ["find", "-exec", "cat", "{}", ";", "-print"],
     ],
 )
 def test_quoted_syntax_and_ordinary_arguments_are_accepted(adapter, command):
     assert adapter(f"command = {json.dumps(command)}{REST}").warnings == ()
 
 
-@pytest.mark.parametrize("start", ['image = "i.tar"', 'entrypoint = "server"'])
-def test_assignment_may_be_an_argument_of_the_entry_point(adapter, start):
-    assert adapter(f'{start}\ncommand = "mode=fast"{REST}').warnings == ()
+def test_assignment_is_no_program_but_may_be_an_argument_of_an_image(adapter):
+    assert "put `env` before it" in adapter(f'command = "MODE=fast server"{REST}')().missing()
+    assert adapter(f'image = "i.tar"\ncommand = "MODE=fast"{REST}').warnings == ()
+
+
+@pytest.mark.parametrize("table", ["environment", "files", "tier.db.environment"])
+@pytest.mark.parametrize("name", ["user", "protocol", "tier", "restart", "action", "nodes"])
+def test_variable_or_file_may_have_the_name_of_a_key(adapter, table, name):
+    assert adapter(f'command = "server"{REST}\n[tier.db]\ncommand = "db"\n[{table}]\n{name} = "x"').warnings == ()
+
+
+def test_check_among_the_variables_gets_a_warning(adapter):
+    (warning,) = adapter(f'command = "server"{REST}\n[environment]\ncheck = "true"').warnings
+    assert "line 5: `check` is an entry of [environment]" in warning
 
 
 @pytest.mark.parametrize("line", ['volumes = ["/$ID"]', 'scratch_files = ["/$ID/*"]', 'files."/$ID" = "$HOME"'])

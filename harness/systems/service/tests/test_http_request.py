@@ -85,8 +85,6 @@ async def test_headers_replace_the_defaults_in_any_case(tmp_path):
         ("headers = { 'a b' = '$value' }", "line 7: .* not the name of a header"),
         ("headers = { a = '$value', A = '' }", "line 7: .* twice"),
         ('headers = { a = "$value\\n" }', "line 7: .* one line of ASCII"),
-        ("headers = { a = '$value', b = '$TOKEN' }", "line 7: a header of `write` has `.TOKEN`"),
-        ("""body = '{"$set": $value, "id": "$uuid"}'""", "the body of `write` has `.uuid`, which"),
     ],
 )
 def test_a_mistake_names_its_line(tmp_path, line, message):
@@ -94,11 +92,12 @@ def test_a_mistake_names_its_line(tmp_path, line, message):
         described(tmp_path, f"{FILE}write.{line}")
 
 
-def test_an_idempotency_key_must_not_repeat(tmp_path):
-    text = FILE + "write.headers = { a = '$value', Idempotency-Key = '$key-$value' }"
-    described(tmp_path, text)
-    with pytest.raises(ConfigError, match="the same idempotency key"):
-        described(tmp_path, text.replace("$key-$value", "$key"))
+def test_other_dollar_signs_and_any_header_are_sent_as_they_are(tmp_path):
+    lines = "write.headers = { Idempotency-Key = 'pa$word' }\nwrite.body = { query = 'set(n: $n)', n = '$value' }"
+    service, _ = described(tmp_path, FILE + lines)
+    request = service.http["write"].template.fill({"key": "k", "value": 7})
+    assert request.headers["Idempotency-Key"] == "pa$word"
+    assert json.loads(request.body) == {"query": "set(n: $n)", "n": 7}
 
 
 def test_the_read_of_a_bank_serves_no_other_model(tmp_path):

@@ -57,13 +57,6 @@ def test_steps_is_a_variable_only_with_a_protocol(tmp_path, capsys):
     assert not capsys.readouterr().out
 
 
-@pytest.mark.parametrize("table", ["environment", "files", "tier.db.environment"])
-def test_protocol_in_a_table_is_refused(tmp_path, table):
-    text = f'command = ["true", "$steps"]\n[tier.db]\ncommand = "true"\n[{table}]\n'
-    with pytest.raises(ConfigError, match="`protocol` must come before"):
-        load(tmp_path, text + PROTOCOL)
-
-
 @pytest.mark.parametrize(
     ("key", "model", "message"),
     [

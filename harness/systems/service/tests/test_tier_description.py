@@ -64,7 +64,6 @@ def test_variables_count_within_a_tier_and_only_the_environment_and_scratch_file
         ("tier.db", "tier", "line 8: `tier.command`: expected a table with the tier's name"),
         ('command = "true"', "", "line 7: give the tier db a `command`"),
         ('"true"', '"no-such-program"', "tier db: no-such-program is not on PATH"),
-        ('"true"', '"true"\n[tier.db.environment]\nnodes = 3', "line 10: `nodes` must come before"),
         ("nodes = 2", "nodes = 0", "line 12: `tier.worker.nodes`"),
         ("nodes = 2", "model = 'set'", "line 12: `model` must come before .tier.worker."),
         ("nodes = 2", "depends_on = 'db'", "line 12: unknown key 'depends_on'; all nodes start at once"),

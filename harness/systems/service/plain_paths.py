@@ -1,0 +1,56 @@
+"""Gives a folder such as ``/home/ann/My Projects/shop`` a second path, which needs no quoting in any language.
+
+The second path leads through a symbolic link, as in ``/tmp/telegraft-x/1/_/_/My_Projects/shop``. A shell's ``cd ..``
+does not follow links back, so each folder above that link stands for a real one, and has links to its entries.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+SPECIAL = re.compile(r"[^\w@%+=:,./~-]")
+
+
+class PlainPaths:
+    """The links of one run. Only its user can enter their folder, so nobody else can replace one."""
+
+    def __init__(self) -> None:
+        self.root: Path | None = None  # created with the first link
+        self.links: dict[Path, Path] = {}  # the real folder of each
+        self.stand_ins: dict[Path, Path] = {}  # the same for the folders above them
+
+    def of(self, path: Path) -> str:
+        """Return the text for an absolute path in a command. Raises ``OSError``."""
+        folder = next((one for one in (path, *path.parents) if SPECIAL.search(one.name)), None)
+        if folder is None:
+            return str(path)
+
+        link = next((link for link, target in self.links.items() if target == folder), None) or self._link(folder)
+        return f"{link}/" if path == folder else str(link / path.relative_to(folder))  # find needs that slash
+
+    def _link(self, target: Path) -> Path:
+        if self.root is None:
+            parent = "/tmp" if SPECIAL.search(tempfile.gettempdir()) else None
+            self.root = Path(tempfile.mkdtemp(prefix="telegraft-", dir=parent))
+
+        place = self.root / str(len(self.links) + 1)
+        for real in reversed(target.parents):
+            place.mkdir()
+            self.stand_ins[place] = real
+            with suppress(PermissionError):
+                for entry in real.iterdir():
+                    (place / entry.name).symlink_to(entry)
+            place /= SPECIAL.sub("_", target.name) if real == target.parent else "_"
+            while place.is_symlink():
+                place = place.with_name(f"{place.name}_")
+        place.symlink_to(target)
+        self.links[place] = target
+        return place
+
+    def close(self) -> None:
+        if self.root is not None:
+            shutil.rmtree(self.root, ignore_errors=True)
