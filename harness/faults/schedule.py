@@ -58,9 +58,6 @@ DOUBLE_SHARE = 0.25
 TOTAL_KILL_SHARE = 0.75
 """Without a spare slot, the share of schedules in which the kill of all nodes replaces that of the leader."""
 
-UNAIMED_EVERY = 5
-"""Seeds that are multiples of this trace nodes only if a fault needs it, and so keep the timing of untraced nodes."""
-
 TIER_AIMING_MS = 500
 """How long the plain kill of a tier waits for its sync or rename."""
 
@@ -206,8 +203,7 @@ def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:
     family = params.families[plan.family]
     if not isinstance(family, Kill) or is_outage(plan):
         return plan
-    is_aimed_seed = params.aims_kills and params.seed % UNAIMED_EVERY != 0
-    if not is_aimed_seed and not params.loses_power:
+    if not params.aims_kills and not params.loses_power:
         return plan
 
     rng = substream(params.seed, "schedule", "crashes", plan.index)

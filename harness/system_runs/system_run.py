@@ -37,7 +37,6 @@ from telegraft.harness.faults.families.action import is_alone
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.family import Family, FaultMissed, Target
-from telegraft.harness.faults.schedule import UNAIMED_EVERY
 from telegraft.harness.message import Message, joined, prefixed, suffixed, with_log
 from telegraft.harness.params.base import Params
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
@@ -85,9 +84,6 @@ STATUS_INTERVAL_S = 5.0
 """Minimum interval between status lines while waiting for the system to become healthy."""
 
 LEADER_POLL_S = 0.3
-
-NEED_TRACER = ("lose_unsynced", "lose_power", "aim_kills", "delay_syncs", "fail_syncs", "step_clocks")
-"""The ``cluster_options`` with which the faults themselves trace the nodes."""
 
 CLOSING_S = 20.0
 CLUSTER_CLOSING_S = 5.0
@@ -229,10 +225,7 @@ class SystemRun(Run[SystemCluster]):
         has_faults_between_nodes = has_peers and any(family.is_between_nodes for family in families)
         may_meet_other_run = self.params.in_campaign and bool(self.params.user_file)
         may_share_files = has_faults_between_nodes or may_meet_other_run or bool(self.params.tiers)
-
-        options = super().cluster_options
-        may_trace = self.params.seed % UNAIMED_EVERY != 0 or any(options[name] for name in NEED_TRACER)
-        return options | {"watch_files": may_share_files and may_trace}
+        return super().cluster_options | {"watch_files": may_share_files}
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = visible(str(call_method(self.system.version) or "").strip())  # an error here gets a verdict

@@ -8,9 +8,8 @@ Inotify does not say who has read a file, and people read logs. So a file that i
 time, and no file counts that a program such as ``tail`` holds open.
 
 A file that nodes share makes a run with faults between them *unknown*. A violation still counts, with a warning, if it
-began after a fault, or if the nodes do not replicate their data. A seed that is a multiple of ``UNAIMED_EVERY`` traces
-the nodes only if a fault needs that, and otherwise sees just the files that they hold open. The nodes must then show
-by their traffic that they replicate.
+began after a fault, or if the nodes do not replicate their data. Where nodes cannot be traced, a run sees just
+the files that they hold open. The nodes must then show by their traffic that they replicate.
 """
 
 from __future__ import annotations
@@ -65,10 +64,7 @@ HEAD_BYTES = 64 * 1024
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
-UNTRACED = (
-    "they ran untraced, and sent each other too little to replicate the updates. Allow ptrace, and use a seed that is "
-    "not a multiple of 5"
-)
+UNTRACED = "they could not be traced, and sent each other too little to replicate the updates. Allow ptrace"
 
 NEVER_FROM_OLD_DATA = ("lost-write", "undercount")
 

@@ -56,22 +56,11 @@ def test_each_class_of_violation_has_its_own_evidence_and_the_earliest_dates_the
     assert all(next(iter(one.violations)) == one.anomaly for one in (early, late))
 
 
-@pytest.mark.parametrize(
-    ("seed", "params", "watches"),
-    [
-        (4, {}, True),
-        (5, {}, False),
-        (6, {}, True),
-        (10, {}, False),
-        (5, {"lose_unsynced": True}, True),
-        (5, {"faults": ("partition", "power-loss")}, True),
-        (4, {"faults": ("pause",)}, False),
-    ],
-)
-def test_every_fifth_seed_is_untraced_unless_its_faults_need_the_tracer(tmp_path, seed, params, watches):
-    run = run_of(tmp_path, seed=seed, **{"faults": ("partition", "kill")} | params)
-    assert run.cluster_options["watch_files"] == watches
-    assert watches or not any(run.cluster_options.values())
+@pytest.mark.parametrize("seed", [4, 5, 10])
+@pytest.mark.parametrize(("faults", "is_traced"), [(("partition", "kill"), True), (("pause",), False)])
+def test_the_faults_and_not_the_seed_decide_whether_nodes_are_traced(tmp_path, seed, faults, is_traced):
+    options = run_of(tmp_path, seed=seed, faults=faults).cluster_options
+    assert options["watch_files"] == options["aim_kills"] == any(options.values()) == is_traced
 
 
 def test_each_warning_has_its_code(tmp_path):
