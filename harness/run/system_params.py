@@ -80,6 +80,7 @@ class SystemParams(Params):
     tiers: dict[str, int] = pydantic.Field(default_factory=dict)  # the size of each
     faults: tuple[str, ...] = SYSTEM_FAULTS
     is_rate_fixed: bool = True  # else the clients slow down while the workers lag
+    variables: dict[str, str | None] = pydantic.Field(default_factory=dict)  # see ``inherited_variables``
 
     @property
     def subject(self) -> Subject:
@@ -195,6 +196,11 @@ class SystemParams(Params):
         for fault in self.adapter_faults:
             if fault.name in self.actions and not _has_action(load(params.adapter), fault):
                 raise SystemUnusable(f"the run's action {fault.name} is gone from {params.adapter}, or has other keys")
+        if self.variables:
+            from telegraft.harness.systems.inherited_variables import describe_change
+
+            if change := describe_change(load(params.adapter), self.variables):
+                raise SystemUnusable(change)
         if not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
             return params
 
@@ -237,6 +243,7 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
 
+    from telegraft.harness.systems.inherited_variables import record_variables
     from telegraft.harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
 
     adapter = load(system)
@@ -258,6 +265,8 @@ def params_for(
     fields = params.model_dump(include=set(Params.model_fields))
     fields |= {"adapter": system, "model": model, "options": chosen, "operations": ()}
     fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
+    if system.endswith(SYSTEM_FILES):
+        fields["variables"] = record_variables(adapter)
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
     described = SystemParams(**fields)
