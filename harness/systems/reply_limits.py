@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.systems.system import System, UnknownOutcome
 
 MAX_REPLY_BYTES = 16 * 2**20
@@ -21,7 +22,7 @@ MAX_REPLY_DEPTH = 100
 TOO_LARGE = f"the reply has more than {MAX_REPLY_BYTES // 2**20} MiB"
 TOO_DEEP = f"the reply is nested more than {MAX_REPLY_DEPTH} levels deep"
 
-CONTAINERS = (dict, list, tuple, set, frozenset)
+CONTAINERS = (*MAP_TYPES, list, tuple, set, frozenset)
 
 
 class ReplyRefused(UnknownOutcome):
@@ -62,7 +63,7 @@ def _escaped(value: Any, levels_left: int) -> Any:
         return value
     if not levels_left:
         raise ReplyRefused(TOO_DEEP)
-    if isinstance(value, dict):
+    if isinstance(value, MAP_TYPES):
         return {_escaped(key, levels_left - 1): _escaped(item, levels_left - 1) for key, item in value.items()}
     return [_escaped(item, levels_left - 1) for item in value]
 
@@ -70,6 +71,6 @@ def _escaped(value: Any, levels_left: int) -> Any:
 def _is_too_deep(reply: Any) -> bool:
     level = [reply] if isinstance(reply, CONTAINERS) else []
     for _ in range(MAX_REPLY_DEPTH):
-        contents = (part.values() if isinstance(part, dict) else part for part in level)
+        contents = (part.values() if isinstance(part, MAP_TYPES) else part for part in level)
         level = [item for items in contents for item in items if isinstance(item, CONTAINERS)]
     return bool(level)

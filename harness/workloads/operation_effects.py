@@ -11,6 +11,7 @@ from typing import Any
 
 from linearizability.models.register import is_mismatch
 from linearizability.values import is_transaction
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.faults.ledger import Effect
 from telegraft.harness.workloads.workload import FINAL_READ, Request, Workload
 
@@ -34,14 +35,14 @@ class OperationEffects:
     def __call__(self, f: str, recorded: Any, reply: Any) -> list[Effect]:
         request = Request.from_record(f, recorded)
         if is_transaction((f, request.value)) and are_steps(request.value):
-            return [_step_effect(name, repr((request.key, key))) for name, key, _ in request.value]
+            return [_step_effect(name, _name_of((request.key, key))) for name, key, _ in request.value]
 
         key = self._key(request)
         if self._is_queue and f == "enqueue":
-            return [] if reply is False else [("add", (key, repr(request.value)))]
+            return [] if reply is False else [("add", (key, _name_of(request.value)))]
         if self._is_queue and f in ("dequeue", "drain"):
             elements = reply if f == "drain" and isinstance(reply, list) and reply else [reply]
-            return [effect for element in elements for effect in _taken((key, repr(element)))]
+            return [effect for element in elements for effect in _taken((key, _name_of(element)))]
 
         if f in self._reads:
             return [("read", key)]
@@ -61,7 +62,16 @@ class OperationEffects:
 
     def _key(self, request: Request) -> str:
         """A model that handles keys itself may show an update of one key in a read of another, so all count as one."""
-        return repr(request.key) if self._has_separate_keys else ""
+        return _name_of(request.key) if self._has_separate_keys else ""
+
+
+def _name_of(value: Any) -> str:
+    """Equal maps get one name, whatever their type and their order."""
+    if isinstance(value, MAP_TYPES):
+        return f"{{{', '.join(sorted(map(_name_of, value.items())))}}}"
+    if isinstance(value, list | tuple):
+        return f"({', '.join(map(_name_of, value))})"
+    return repr(value)
 
 
 def are_steps(value: Any) -> bool:

@@ -25,6 +25,7 @@ import msgspec
 
 from linearizability.formats.fields import FINAL
 from linearizability.formats.reader import END_OF_RUN, LEADER_DOWN
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.faults.ledger import Effect, FaultLedger
 
 Value: TypeAlias = dict[str, Any]
@@ -170,7 +171,7 @@ class Recorder:
             tally.ok += 1
             self.replies_by_node[value.get("node", 0)] += 1
             reply = value.get("reply")
-            if isinstance(reply, dict) and reply.get("type") == "rejected":
+            if isinstance(reply, MAP_TYPES) and reply.get("type") == "rejected":
                 tally.rejected += 1
             elif self.effects_of is not None:
                 self.ledger.acknowledge(self.effects_of(f, request, reply), invoked_at)

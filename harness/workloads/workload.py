@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS
 from telegraft.harness.params.shape import KeyPool, Shape, ShapeRanges
 
@@ -48,7 +49,7 @@ class Request(NamedTuple):
     @classmethod
     def from_record(cls, f: str, recorded: Any) -> Request:
         """Return the request that has this ``recorded``."""
-        if isinstance(recorded, dict) and recorded.keys() in ({"key"}, {"key", "value"}):
+        if isinstance(recorded, MAP_TYPES) and recorded.keys() in ({"key"}, {"key", "value"}):
             return cls(f, **recorded)
         return cls(f, value=recorded)
 

@@ -15,6 +15,7 @@ import trio
 from linearizability.models.bank.balances import Money, parse_balances
 from linearizability.models.bank.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.history_calls import recorded_calls
 from telegraft.harness.message import as_message, joined, prefixed
@@ -81,7 +82,7 @@ async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, 
     except ValueError as error:
         raise _failure(joined(f"{returned}: {error}", FORM)) from None
 
-    if isinstance(reply, list) and not all(isinstance(row, list | tuple | dict) for row in reply):
+    if isinstance(reply, list) and not all(isinstance(row, (list, tuple, *MAP_TYPES)) for row in reply):
         raise _failure(joined(f"{returned}, which does not name the accounts", FORM))
     for balance in balances.values():
         if balance is None or balance < 0:

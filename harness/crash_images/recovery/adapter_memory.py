@@ -16,7 +16,7 @@ from contextlib import suppress
 from functools import _lru_cache_wrapper as CachedFunction
 from inspect import isfunction
 from operator import is_
-from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
+from types import FunctionType, LazyImportType, MemberDescriptorType, ModuleType, SimpleNamespace
 from typing import Any
 
 from telegraft.harness.cluster.node import SupervisedNode
@@ -50,6 +50,10 @@ class AdapterMemory:
         """Save an object's own content, and return the objects that it refers to."""
         if isinstance(holder, tuple):
             return holder
+        if isinstance(holder, frozendict):
+            return holder.values()
+        if isinstance(holder, dict):
+            _resolve_lazy_imports(holder)
         if isinstance(holder, ModuleType):
             return [vars(holder)] if self._is_own(holder.__name__) else ()
         if isfunction(holder):  # a decorator may keep its cache in a closure
@@ -81,6 +85,14 @@ class AdapterMemory:
         for holder, content in self._saved:
             if not _is_unchanged(holder, content):
                 _put_back(holder, content)
+
+
+def _resolve_lazy_imports(namespace: dict[Any, Any]) -> None:
+    """A module that the adapter first uses later would otherwise have no saved state."""
+    for name, value in list(namespace.items()):
+        if isinstance(value, LazyImportType):
+            with suppress(Exception):  # it may be optional
+                namespace[name] = value.resolve()
 
 
 def _folder(namespace: dict[str, Any]) -> str | None:

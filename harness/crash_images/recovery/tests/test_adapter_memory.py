@@ -9,6 +9,7 @@ from threading import Lock
 from typing import ClassVar
 
 from telegraft.harness.crash_images.recovery.adapter_memory import AdapterMemory
+from telegraft.harness.systems.registry import load
 from telegraft.harness.systems.tests.table_system import Table
 
 GLOBAL_IDS = {}
@@ -121,3 +122,31 @@ def test_mapping_of_a_library_is_restored_with_its_linked_entries():
     system.cache["key"] = system.cache.oldest.key = "key"
     memory.restore()
     assert (system.cache, vars(system.cache.oldest)) == ({}, {})
+
+
+LAZY_ADAPTER = """
+from typing import TYPE_CHECKING
+from telegraft.harness.systems.tests import table_system
+lazy import absent_library
+lazy from lazily_imported_ids import IDS
+if TYPE_CHECKING:
+    from absent_library import Key
+
+class Lazy(table_system.Table):
+    by_node: Key = frozendict(first=[])
+
+    def remember(self, key: Key) -> Key:
+        IDS.append(key)
+        self.by_node["first"].append(key)
+        return [*IDS, *self.by_node["first"]]
+"""
+
+
+def test_state_behind_a_lazy_import_or_a_frozendict_is_taken_back(tmp_path):
+    (tmp_path / "lazily_imported_ids.py").write_text("IDS = []")
+    (tmp_path / "lazy_store.py").write_text(LAZY_ADAPTER)
+    system = load(str(tmp_path / "lazy_store.py"))()
+    memory = AdapterMemory(system)
+    system.remember(1)
+    memory.restore()
+    assert system.remember(2) == [2, 2]
