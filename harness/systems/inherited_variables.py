@@ -56,7 +56,11 @@ def _hashed(name: str, salt: str) -> str | None:
 def _named_by(adapter: type[System]) -> set[str]:
     if issubclass(adapter, DescribedService):
         return _inherited_by(adapter.description) - OF_MACHINE
-    return _references([Path(inspect.getfile(adapter)).read_text(errors="replace")]) - OF_MACHINE
+    try:
+        source = Path(inspect.getfile(adapter)).read_text(errors="replace")
+    except OSError, TypeError:  # a test may pass a class whose module has no file
+        return set()
+    return _references([source]) - OF_MACHINE
 
 
 def _inherited_by(service: Description) -> set[str]:

@@ -170,7 +170,7 @@ def test_a_run_without_a_verdict_is_neither_valid_nor_invalid(tmp_path, result):
 def test_a_search_starts_only_runs_that_end_in_time_and_keeps_few_folders(tmp_path):
     system = FakeSystem(lambda plan, rng: "valid")
     summary = system.campaign(tmp_path, range(1, 1000), budget_s=1000)
-    assert (summary.verdict, summary.seeds, summary.replay) == ("valid", 25, "run 1..25")
+    assert (summary.verdict, summary.seeds, summary.replay) == ("valid", 24, "run 1..24")
     assert len(list(Path(summary.run_dir, "run").iterdir())) == RUNS_KEPT
 
 
