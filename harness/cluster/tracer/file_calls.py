@@ -216,9 +216,13 @@ class FileCalls:
         if position is not None and position.flags & os.O_ACCMODE == os.O_RDWR:  # mprotect can allow writes later
             power.note_writable_mapping(file)
 
-    def _msync(self, call: Call) -> Watched:
+    def _msync(self, call: Call) -> Watched | None:
+        covered = list(sync_calls.mapped_spans(call))
+        if not covered:  # it does not reach the disk
+            return None
+
         files: dict[OpenFile, list[range]] = {}
-        for inode, span, _ in sync_calls.mapped_spans(call):
+        for inode, span, _ in covered:
             # Not by device: on btrfs and overlay file systems, /proc/PID/maps has another number than statx.
             for file in self._mapped.values():
                 if file.id.inode == inode:

@@ -39,6 +39,7 @@ EVENT_EXEC = 4
 EVENT_SECCOMP = 7
 EVENT_STOP = 128
 SYSCALL_STOP = signal.SIGTRAP | 0x80
+STOP_SIGNALS = (signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 WAIT_ALL = 0x40000000  # __WALL: also threads
 
 PR_SET_PTRACER = 0x59616D61
@@ -111,6 +112,13 @@ def allow_tracer(tracer: int) -> None:
     _libc().prctl(PR_SET_PTRACER, *map(ctypes.c_ulong, (tracer, 0, 0, 0)))
 
 
+def _ignores(thread: int, number: int) -> bool:
+    """Return whether a thread's process has set this signal to SIG_IGN."""
+    with open(f"/proc/{thread}/status", "rb") as status:
+        ignored = next(int(line.split()[1], 16) for line in status if line.startswith(b"SigIgn:"))
+    return bool(ignored >> (number - 1) & 1)
+
+
 class Tracer:
     """Traces processes and all their descendants. They are killed when this process exits."""
 
@@ -165,13 +173,17 @@ class Tracer:
             return Return(thread, *RETURN_INFO.unpack_from(self._info))
 
         if event == EVENT_STOP and number != signal.SIGTRAP:
+            self._keep_interruption(thread)
             _request(LISTEN, thread)  # it stays paused until SIGCONT
         elif event:
             if event == EVENT_STOP:  # as after ``interrupt``
                 self._restart_unless_handled(thread)
             _request(CONT, thread)
         else:
-            self._restart_unless_handled(thread)
+            if number in STOP_SIGNALS and not _ignores(thread, number):
+                self._keep_interruption(thread)
+            else:
+                self._restart_unless_handled(thread)
             _request(CONT, thread, 0, number)
         return None
 
@@ -184,12 +196,25 @@ class Tracer:
 
     def _restart_unless_handled(self, thread: int) -> None:
         """Keep an ignored signal from interrupting calls such as ``epoll_wait``, as it does only under a tracer."""
+        if self._is_interrupted(thread):
+            self.set_error(thread, ERESTARTNOHAND)
+
+    def _keep_interruption(self, thread: int) -> None:
+        """Let such a call fail after a pause, as it does without a tracer (see ``signal(7)``).
+
+        The thread stops again for SIGCONT before the call returns. It then no longer counts as being in a call.
+        """
+        if self._is_interrupted(thread):
+            self._registers[X86_CALL_REGISTER] = NO_CALL
+            self._transfer_registers(SETREGSET, thread)
+
+    def _is_interrupted(self, thread: int) -> bool:
+        """Read the registers, and return whether they show a call that fails with EINTR unless it is restarted."""
         if self._machine != "x86_64":  # aarch64 has decided about the restart before this stop
-            return
+            return False
         self._transfer_registers(GETREGSET, thread)
         is_in_call = self._registers[X86_CALL_REGISTER] >= 0
-        if is_in_call and self._registers[RESULT_REGISTER[self._machine]] == -errno.EINTR:
-            self.set_error(thread, ERESTARTNOHAND)
+        return bool(is_in_call and self._registers[RESULT_REGISTER[self._machine]] == -errno.EINTR)
 
     def _transfer_registers(self, request: int, thread: int) -> None:
         vector = (ctypes.c_size_t * 2)(ctypes.addressof(self._registers), ctypes.sizeof(self._registers))

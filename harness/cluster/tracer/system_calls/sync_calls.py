@@ -284,7 +284,10 @@ def write_offset(call: Call) -> int | None:
 
 
 def mapped_spans(call: Call) -> Iterator[Mapped]:
-    """Yield the parts of files that an ``msync`` covers. It does nothing for a private mapping."""
+    """Yield the parts of files that an ``msync`` covers.
+
+    It does nothing for a private mapping, or for one whose descriptor was open only for reading.
+    """
     start, length = call.arguments[:2]
     with open(f"/proc/{call.thread}/maps", "rb") as maps:
         lines = maps.readlines()
@@ -293,10 +296,18 @@ def mapped_spans(call: Call) -> Iterator[Mapped]:
         low, high = (int(address, 16) for address in addresses.split(b"-"))
         first = max(low, start)
         end = min(high, start + length)
-        if first < end and permissions.endswith(b"s"):
+        if first < end and permissions.endswith(b"s") and _was_open_for_writing(call.thread, low, high):
             shift = int(offset, 16) - low
             name = b"".join(path).removesuffix(b"\n").replace(rb"\012", b"\n")
             yield Mapped(int(inode), range(first + shift, end + shift), os.fsdecode(name))
+
+
+def _was_open_for_writing(thread: int, low: int, high: int) -> bool:
+    """The link of a mapping has the mode of its descriptor, whatever the protection of its pages is."""
+    try:
+        return bool(os.lstat(f"/proc/{thread}/map_files/{low:x}-{high:x}").st_mode & stat.S_IWUSR)
+    except FileNotFoundError:  # another thread has just changed the mapping, and a doubt must discard no data
+        return True
 
 
 def mapped_files(call: Call) -> Iterator[OpenFile]:

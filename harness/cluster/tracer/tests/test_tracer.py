@@ -7,6 +7,7 @@ import signal
 import struct
 import sys
 from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -136,6 +137,93 @@ if not os.fork():
     os._exit(0)
 assert libc.epoll_wait(poller, ctypes.create_string_buffer(16), 1, 100) == 0
 """)
+
+
+WAITING_CALLS = {"x86_64": ("232", "281", "128"), "aarch64": ("22", "137")}
+"""The numbers of ``epoll_wait``, ``epoll_pwait`` and ``rt_sigtimedwait``."""
+
+WAITERS = """
+import signal, threading
+def wait_for_events():
+    return libc.epoll_wait(libc.epoll_create1(0), ctypes.create_string_buffer(16), 1, 10_000)
+def wait_for_signal():
+    return libc.sigtimedwait(bytes(128), None, struct.pack("qq", 10, 0))
+def report(wait):
+    say(ctypes.get_errno() if wait() < 0 else 0)
+os.setpgid(0, 0)  # an orphaned group would discard SIGTSTP
+threads = [threading.Thread(target=report, args=[wait]) for wait in (wait_for_events, wait_for_signal)]
+for thread in threads: thread.start()
+say("started")
+report(wait_for_events)
+for thread in threads: thread.join()
+"""
+
+
+def wait_until_all_wait(program):
+    def count():
+        calls = [path.read_text().split()[0] for path in Path(f"/proc/{program.pid}/task").glob("*/syscall")]
+        return sum(call in WAITING_CALLS[os.uname().machine] for call in calls)
+
+    assert program.stdout.readline() == b"started\n"
+    wait_until(lambda: count() == 3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stop", [signal.SIGSTOP, signal.SIGTSTP])
+def test_a_pause_interrupts_the_wait_of_every_thread_as_without_a_tracer(stop, machine):
+    with machine.running(WAITERS) as program:
+        wait_until_all_wait(program)
+        program.send_signal(stop)
+        assert os.WIFSTOPPED(os.waitpid(program.pid, os.WUNTRACED)[1])
+        program.send_signal(signal.SIGCONT)
+        assert [int(program.stdout.readline()) for _ in range(3)] == [errno.EINTR] * 3
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="aarch64 decides about a restart before the tracer can")
+@pytest.mark.parametrize("number", [signal.SIGCONT, signal.SIGTSTP])
+def test_a_signal_that_pauses_nothing_interrupts_no_wait(number, machine):
+    machine.run(f"""
+import signal
+signal.signal(signal.SIGTSTP, signal.SIG_IGN)
+if not os.fork():
+    time.sleep(0.02)
+    os.kill(os.getppid(), {number:d})
+    os._exit(0)
+assert libc.epoll_wait(libc.epoll_create1(0), ctypes.create_string_buffer(16), 1, 100) == 0
+""")
+
+
+MAP_FILE = """
+def map_file(mode, protection=mmap.PROT_READ):
+    size = ctypes.c_long(PAGE)
+    libc.mmap.restype = ctypes.c_long
+    return libc.mmap(None, size, protection, mmap.MAP_SHARED, os.open("f", mode), ctypes.c_long(0))
+put("f", b"new")
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mapping", "kept"),
+    [
+        ("map_file(os.O_RDONLY)", b"old"),
+        ("[map_file(os.O_RDWR), map_file(os.O_RDONLY), map_file(os.O_RDWR, 3)][1]", b"old"),
+        ("map_file(os.O_RDWR)", b"new"),
+        ("[map_file(os.O_RDONLY), map_file(os.O_RDWR, 0), map_file(os.O_RDONLY)][1]", b"new"),
+    ],
+)
+def test_msync_saves_a_file_only_if_the_descriptor_of_that_mapping_could_write(mapping, kept, machine, home):
+    (home / "f").write_bytes(b"old")
+    machine.lose(f"{MAP_FILE}\nassert raw('msync', {mapping}, PAGE, 4) == 0")
+    assert machine.files() == {"f": kept}
+
+
+@pytest.mark.long
+def test_an_msync_that_writes_nothing_back_does_not_fail_with_the_disk(machine):
+    machine.control.hold("test", DiskState(failing=True))
+    machine.run(f"{MAP_FILE}\nassert raw('msync', map_file(os.O_RDONLY), PAGE, 4) == 0")
+    assert machine.disk.take_affected("failed") == 0
 
 
 @pytest.mark.long
