@@ -48,10 +48,10 @@ class AdapterMemory:
 
     def _save(self, holder: Any) -> Iterable[Any]:
         """Save an object's own content, and return the objects that it refers to."""
-        if isinstance(holder, tuple):
+        if isinstance(holder, tuple | frozenset):
             return holder
         if isinstance(holder, frozendict):
-            return holder.values()
+            return [*holder, *holder.values()]
         if isinstance(holder, dict):
             _resolve_lazy_imports(holder)
         if isinstance(holder, ModuleType):

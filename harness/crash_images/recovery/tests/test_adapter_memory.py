@@ -8,6 +8,8 @@ from queue import Queue
 from threading import Lock
 from typing import ClassVar
 
+import pytest
+
 from telegraft.harness.crash_images.recovery.adapter_memory import AdapterMemory
 from telegraft.harness.systems.registry import load
 from telegraft.harness.systems.tests.table_system import Table
@@ -77,6 +79,28 @@ def test_all_that_was_learned_is_forgotten_and_can_be_given_back():
     after.restore()
     assert (system.ids, system.sessions) == ({"old": [1, 3], "new": 2}, (Session(5, {6}),))
     before.restore()
+
+
+@pytest.mark.parametrize("frozen", [lambda one: frozendict(a=frozendict(b=one)), lambda one: frozendict({one: 1})])
+def test_object_inside_a_frozendict_is_restored(frozen):
+    system = Remembering()
+    other = Remembering()
+    system.fixed = frozen(other)
+    memory = AdapterMemory(system)
+    other.ids["new"] = 2
+    assert memory.has_changed()
+    memory.restore()
+    assert other.ids == {"old": [1]}
+
+
+def test_object_inside_a_frozenset_is_restored():
+    system = Remembering()
+    other = Remembering()
+    system.fixed = frozenset([other])
+    memory = AdapterMemory(system)
+    other.ids["new"] = 2
+    memory.restore()
+    assert other.ids == {"old": [1]}
 
 
 def test_object_of_a_library_is_left_alone():
