@@ -371,7 +371,7 @@ def _sentences(remarks: Iterable[Remark]) -> list[str]:
 def _combined(*groups: Keys) -> Result:
     keys: dict[str, Any] = {}
     for group in groups:
-        record = group.record()
+        record = group.record_of_group()
         if repeated := keys.keys() & record.keys():
             raise ValueError(f"the key {min(repeated)!r} of the result is set twice")
         keys |= record

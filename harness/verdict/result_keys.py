@@ -1,6 +1,7 @@
 """The keys of a run's verdict.json, in the groups in which runs write them. The manual is generated from this file.
 
-Only the keys that were set are written, and the others are read as their defaults.
+A run writes those keys of a group that it has set, and each object among them with all its keys, except for those that
+are ``OPTIONAL``. Whatever a saved result lacks is read as its default.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ from telegraft.harness.verdict.violations import CrashImage, OtherViolation, Vio
 
 VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
 
+OPTIONAL = Field(exclude_if=lambda value: value is None)
+"""Marks a key of an object that is left out if it has no value. Its docstring must say when."""
+
 
 class Keys(BaseModel):
     """An object in verdict.json."""
@@ -26,6 +30,10 @@ class Keys(BaseModel):
     def record(self) -> dict[str, Any]:
         """Return the keys that were set, as ``json.load`` would."""
         return as_json(self.model_dump(exclude_unset=True))
+
+    def record_of_group(self) -> dict[str, Any]:
+        """Like ``record``, but each object below these keys has its defaults too."""
+        return as_json(self.model_dump(include=self.model_fields_set))
 
 
 def as_json(keys: Mapping[str, Any]) -> dict[str, Any]:
@@ -85,9 +93,9 @@ class Machine(Keys):
 class Rate(Keys):
     requested_per_s: float = 0.0
     """The operations per second that all clients were to issue."""
-    reached_per_s: float | None = None
+    reached_per_s: Annotated[float | None, OPTIONAL] = None
     """Those that they completed. It is missing if the workload ended within a second."""
-    harness_cores: float | None = None
+    harness_cores: Annotated[float | None, OPTIONAL] = None
     """The cores that the harness used meanwhile. It is missing in the same case."""
     harness_limit: str = ""
     """A sentence if the harness limited the rate, else empty."""
@@ -256,7 +264,7 @@ class ShownStep(Keys):
     changes: list[str] = []
     """What it changed in the model's state."""
     span_ns: tuple[int, int] | None = None
-    """The two times of the history between which the line was written."""
+    """The two times of the history between which the line was written, or null."""
 
     def __str__(self) -> str:
         return f"not logged: {self.text}" if self.line is None else f"line {self.line}: {self.text}"
@@ -418,10 +426,10 @@ class CrashOutcome(Keys):
     """In a cluster, those among them that ran only a few times, rarest first."""
     missed_updates: int = 0
     """In a cluster, the most acknowledged updates that one member missed while it was down."""
-    start_kills: StartFaults | None = None
-    """The kills before the changes that a recovery makes. A cluster has none."""
-    start_errors: StartFaults | None = None
-    """The failed calls of ``start-errors``."""
+    start_kills: Annotated[StartFaults | None, OPTIONAL] = None
+    """The kills before the changes that a recovery makes. It is missing for a cluster, and without ``crash-images``."""
+    start_errors: Annotated[StartFaults | None, OPTIONAL] = None
+    """The failed calls of ``start-errors``. It is missing without that fault."""
     findings: list[CrashFinding] = []
     """The distinct findings, those of a kill first."""
 
