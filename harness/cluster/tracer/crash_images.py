@@ -16,13 +16,14 @@ from collections.abc import Callable, Container, Hashable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer import places
 from telegraft.harness.cluster.tracer.cuts import Cuts
 from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss
 from telegraft.harness.cluster.tracer.files import lost_files
-from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, Inotify
+from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, FileId, Inotify
 from telegraft.harness.cluster.tracer.files.live_files import LiveFiles, write_copy
 from telegraft.harness.cluster.tracer.files.lost_files import Image
 from telegraft.harness.cluster.tracer.files.tree_watcher import TreeWatcher
@@ -367,16 +368,13 @@ class CrashImages:
         return list(lost_files.describe(top, self._images[request.since], image, image, set()))
 
     def take_directory(self) -> int:
-        """Add an image of what a recovery has left. It shares its number with those of the same names and bytes."""
+        """Add an image of what a recovery has left. It shares its number with those that look the same."""
         self._power.wait_for_writers()
         self._watcher.take_differences()
         tree = self._watcher.names.tree(self._settings.directory, self._watcher.root)
         image = Image(tree, self._files.read_unused(tree))
 
-        contents = ((path, image.contents.get(entry.file)) for path, entry in tree.items())
-        files = frozenset((path, one.size, *sorted(one.blocks.items())) for path, one in contents if one is not None)
-        names = frozenset((path, entry.mode, entry.link_target) for path, entry in tree.items())
-        number = self._after_starts.setdefault((names, files), len(self._images))
+        number = self._after_starts.setdefault(_appearance(image), len(self._images))
         if number == len(self._images):
             self._images.append(image)
         return number
@@ -388,7 +386,19 @@ class CrashImages:
             )
 
 
+def _appearance(image: Image) -> Hashable:
+    """Return a value that is equal for images that a program can tell apart only by times and inode numbers."""
+    first_names: dict[FileId, Path] = {}
+    names = []
+    for path, entry in image.tree.items():
+        first_name = first_names.setdefault(entry.file, path)  # which shows the hard links
+        metadata = (entry.mode, entry.owner, frozenset(entry.attributes.items()))
+        content = image.contents.get(entry.file)
+        data = None if content is None else (content.size, *sorted(content.blocks.items()))
+        names.append((path, first_name, metadata, entry.link_target, entry.special_device, data))
+    return tuple(names)
+
+
 def _identity(image: Image) -> Hashable:
-    """Return a value that is equal for images with the same files, names and bytes."""
-    contents = tuple((one.size, *sorted(one.blocks.items())) for one in image.contents.values())
-    return tuple(image.tree), tuple((entry.file, entry.mode) for entry in image.tree.values()), contents
+    """Also tell a file from its copy, since a finding says whether a power loss has brought back a replaced file."""
+    return _appearance(image), tuple(entry.file for entry in image.tree.values())

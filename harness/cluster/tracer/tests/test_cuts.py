@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
+from random import Random
 from threading import Barrier
 
 import pytest
@@ -70,6 +71,22 @@ def cut_of(tracers):
     for future in following:
         future.result()
     return cut
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_cut_of_many_members_is_at_the_first_attempt_in_which_all_are_steady(seed, monkeypatch):
+    monkeypatch.setattr(cuts, "BETWEEN_READS_S", 0)
+    random = Random(seed)
+    with ExitStack() as resources:
+        tracers = [Tracer(peers, resources) for peers in connect_tracers(random.choice((5, 7)), resources)]
+        for tracer in random.sample(tracers, 2):
+            setattr(tracer, random.choice(("changes", "unreadable")), random.randint(1, ATTEMPTS))
+        random.shuffle(tracers)
+        cut = cut_of(tracers)
+
+    steady = max(max(tracer.changes, tracer.unreadable) for tracer in tracers)
+    assert (cut and cut[0]) == (steady if steady < ATTEMPTS else None)
+    assert all(follower.kept == ([cut] if cut else []) for follower in tracers[1:])
 
 
 @pytest.mark.parametrize("member", range(3))
