@@ -20,8 +20,6 @@ from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
 
-MEMBERS = (1, 2, 3)
-
 FIRST_ERROR = "fatal: the snapshot is missing"
 LATER_ERROR = "fatal: the last start has left a lock"
 
@@ -36,6 +34,7 @@ class Files:
     loads_s: float = 0  # at each start
     logs_progress: bool = False
     version: int = 0  # tells images apart
+    rows: frozendict = frozendict()  # of further keys
 
 
 GOOD = Files()
@@ -172,11 +171,11 @@ class Replicated(Table):
     def serves(self, number):
         ready = {other for other, member in self.members.items() if member.is_ready}
         has_leader = not self.fixed_leader or self.fixed_leader in ready
-        return number in ready and 2 * len(ready) > len(MEMBERS) and has_leader
+        return number in ready and 2 * len(ready) > len(self.disks) and has_leader
 
     async def is_healthy(self, sites):
         await trio.sleep(0.5)
-        return all(map(self.serves, MEMBERS))
+        return all(map(self.serves, self.disks))
 
     async def ask(self, connection, f, key, value):
         await trio.sleep(0.2)
@@ -185,6 +184,8 @@ class Replicated(Table):
             if member.files.logs_progress:
                 member.log(f"loaded the table {next(self.words)}")
             raise NotDone("status 503")
+        if key in member.files.rows:
+            return member.files.rows[key]
         return member.files.value if key == "k" else await super().ask(connection, f, key, value)
 
 
@@ -192,7 +193,7 @@ def prepared(folder, cuts, *, real=(GOOD, GOOD, GOOD), duration_s=2, **traits):
     """Return the check of a run that has taken these cuts, and whose last kill has left ``real``."""
     system = Replicated()
     vars(system).update(traits)
-    sites = {number: Site(number, folder / "nodes" / str(number), {}, {}) for number in MEMBERS}
+    sites = {number: Site(number, folder / "nodes" / str(number), {}, {}) for number in range(1, len(real) + 1)}
     nodes = {}
     for number, site in sites.items():
         site.directory.mkdir(parents=True)
@@ -205,6 +206,6 @@ def prepared(folder, cuts, *, real=(GOOD, GOOD, GOOD), duration_s=2, **traits):
 
     cluster = SystemCluster(nodes, Links({}), sites, sites)
     cluster.has_taken_port = lambda number: False
-    check = check_of(CrashImages, cluster, system, nodes=len(MEMBERS), faults=("crash-images",), duration_s=duration_s)
+    check = check_of(CrashImages, cluster, system, nodes=len(real), faults=("crash-images",), duration_s=duration_s)
     check.context.announce = lambda line: system.announced.append((line, len(system.disks[1].restored)))
     return after_workload(check, folder)

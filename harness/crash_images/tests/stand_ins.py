@@ -47,6 +47,7 @@ class Files:
     recovered: Files | None = None  # what the first start leaves for the next
     repeated: Files | None = None  # what happens when the same image is tried again
     hits: tuple[Hit, ...] = ()  # the faults that a start can get, in the order of their calls
+    rows: frozendict = frozendict()  # of further keys
 
 
 GOOD = Files()
@@ -165,6 +166,7 @@ class Store(Table):
         self.exits += self.crashed
         self.is_up = not self.crashed
         self.rows = ({} if self.files.is_torn else self.rows or {}) | {"k": self.files.value}
+        self.rows |= self.files.rows
         if self.files.reads_outside:
             self.status.outside_data.add("/elsewhere/log")
 
