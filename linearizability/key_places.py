@@ -147,11 +147,6 @@ class _OnlyField(KeyPlace):
         return next(iter(value.items())) if isinstance(value, MAP_TYPES) and len(value) == 1 else (ABSENT, value)
 
 
-class _WholeValue(KeyPlace):
-    def split(self, value: Any) -> tuple[Any, Any]:
-        return value, None
-
-
 class _Store(KeyPlace):
     def split_request(self, op: Operation) -> tuple[Any, Any]:
         f, value = op.input
@@ -169,7 +164,6 @@ class _Store(KeyPlace):
 FIRST = Position(0)
 MOVED = Position(0, is_beside=True)  # see ``MovedHistory``
 ONLY_FIELD = _OnlyField()  # the name of an object's only field
-WHOLE_VALUE = _WholeValue()  # as with named locks
 STORE = _Store(is_beside=True)  # each request to a key-value store may use any of the usual places
 
 

@@ -5,7 +5,7 @@ verdict is unknown if
 
 * reads were tried, and none was answered;
 * many reads were not answered, and the others came before any update had taken effect;
-* reads of an object were tried after an update of it, and none of those was answered; or
+* most objects that were read after an update got no answer then, or the final reads of one object got none; or
 * many updates were tried, and none was acknowledged or seen.
 
 A *read* is any call whose reply depends on the state (``Model.observes``), such as a dequeue or a compare-and-set. Some
@@ -23,6 +23,7 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from linearizability._reasons import prefixed, sentences
+from linearizability.formats.fields import FINAL_READ
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, by_call
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, WHOLE, Model
@@ -177,18 +178,36 @@ def find_gaps(
             return Gaps(prefixed(f"{NOTHING}no read was answered after an update had taken effect; ", advice))
         return Gaps()
 
+    if labels := _without_final_answer(model, recorded):
+        fault = f"no final read of {model.describe_partition(labels[0])} was answered"
+        return Gaps(sentences(fault, "Repeat each final read until it succeeds"))
+
     # Recorders also write ``fail`` for a mismatch, a held lock or an empty queue, which are no lost reads.
     if labels := unread(lambda op: op.outcome is not FAIL or not is_update(model, op)):
         fault = (
             f"no read was answered after an update in {len(labels):,} of {len(parts):,} partitions, such as "
             f"{model.describe_partition(labels[0])}, although some were tried"
         )
-        return Gaps(sentences(fault, "After the last fault, read each key until it answers"))
+        gap = sentences(fault, "After the last fault, read each key until it answers")
+        silent = set(labels)
+        others = (part for label, part in parts.items() if label not in silent)
+        read = sum(any(_is_answered(op) and probe.is_read(op) for op in part) for part in others)
+        return Gaps(gap) if len(labels) > read else Gaps(warnings=(gap,))
 
     has_plain_read = any(model.is_read_only(op.input) for op in answered())
     if not has_plain_read and any(model.is_read_only(op.input) for op in lost_reads()):
         return Gaps(warnings=("no read-only call was answered, so the verdict rests on the replies to updates",))
     return Gaps()
+
+
+def _without_final_answer(model: Model[Any], recorded: Sequence[Operation]) -> list[Hashable]:
+    """Return the labels of the partitions that have final reads, of which none was answered."""
+    final = [op for op in recorded if (op.is_final or _name(op) == FINAL_READ) and not is_update(model, op)]
+    answered = {op.index for op in final if _is_complete(op)}
+    if len(answered) == len(final):
+        return []
+    parts = model.partition([op if op.index in answered else _unanswered(op) for op in final])
+    return [label for label, part in parts.items() if answered.isdisjoint(op.index for op in part)]
 
 
 def _unread_partitions(

@@ -24,11 +24,11 @@ from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import STORES, Keyed, place_of
 from linearizability.models.operation_parsing import key_and_value
 from linearizability.root_causes.failing_part import conflict_of, failing_part
-from linearizability.root_causes.trials import Trials, up_to_conflict
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
+lazy from linearizability.root_causes.trials import Trials, up_to_conflict
 
 MAX_OPTION_CHARACTERS = 1_000
 """A longer initial value is given only in the JSON output."""

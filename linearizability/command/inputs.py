@@ -12,7 +12,7 @@ from linearizability.command.arguments import Arguments, format_options
 from linearizability.history import CheckError, History, HistoryError, rewrite
 from linearizability.key_places import MOVED
 from linearizability.models import LOAD_MODEL, stable_name
-from linearizability.recording_mistakes.key_shapes import Evidence, find_keys, sample_of
+from linearizability.recording_mistakes.key_shapes import sample_of, standard_keys
 from linearizability.recording_mistakes.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
@@ -88,8 +88,8 @@ def read_history(arguments: Arguments) -> History:
 def _shows_keys(moved: History) -> bool:
     """Return whether the pairs certainly had keys. They may also have been the values of one register."""
     sample = sample_of(moved.operations + moved.failed)
-    keys = find_keys([rewrite(op, (op.input[0], MOVED.join(op.key, op.input[1])), op.output) for op in sample])
-    return keys is not None and keys.evidence is Evidence.CERTAIN
+    recorded = [rewrite(op, (op.input[0], MOVED.join(op.key, op.input[1])), op.output) for op in sample]
+    return standard_keys(recorded) is not None
 
 
 def _refuse_load(model: str, run: SavedRun | None) -> None:

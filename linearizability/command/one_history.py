@@ -29,8 +29,7 @@ from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
 from linearizability.model import Model, initial_operations, name_of
-from linearizability.models.keyed import Keyed
-from linearizability.recording_mistakes.key_shapes import with_keys_moved
+from linearizability.models.keyed import Keyed, place_of
 from linearizability.recording_mistakes.other_readings import AmbiguousHistory
 from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
 from linearizability.report import write_report
@@ -41,6 +40,7 @@ from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.progress import report_phase
 from linearizability.subclass_overrides import own_methods
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict, no_verdict_reason, reason_of
+lazy from linearizability.recording_mistakes.repeated_keys import without_repeated_keys
 
 if TYPE_CHECKING:
     from linearizability.online.follow import StopReason
@@ -85,19 +85,13 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
     recorded = given.recorded.operations + given.recorded.failed
     end_s = time.monotonic() + given.arguments.limit_s
 
-    def arguments_for(candidate: Candidate) -> Arguments:
-        partition = (candidate.keys.partition or "key") if candidate.keys else given.arguments.partition
-        return replace(given.arguments, model=candidate.model, partition=partition)
-
     ambiguities: list[tuple[Candidate, AmbiguousHistory]] = []
 
     def check_as(candidate: Candidate, deadline_s: float, explain: bool = False) -> Result:
-        keys = candidate.keys
-        operations = with_keys_moved(recorded, keys.place) if keys and not candidate.is_selectable else recorded
-        model = _find_model(arguments_for(candidate))
+        model = _find_model(replace(given.arguments, model=candidate.model))
         initial = _parse_initial(model, given.arguments)
         try:
-            return check(model, operations, deadline_s=deadline_s, initial=initial, explain=explain)
+            return check(model, recorded, deadline_s=deadline_s, initial=initial, explain=explain)
         except AmbiguousHistory as error:  # the candidate is still plausible
             ambiguities.append((candidate, error))
             return error.as_recorded
@@ -115,9 +109,8 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
     if explain and result.verdict is Verdict.INVALID:
         explained = check_as(candidate, max(0.0, end_s - time.monotonic()), explain=True)
         result = explained if explained.is_complete else result
-    arguments = arguments_for(candidate)
-    choices.choose({"model": arguments.model, "partition": arguments.partition}, reason)
-    return given._replace(arguments=arguments, result=result)
+    choices.choose({"model": candidate.model}, reason)
+    return given._replace(arguments=replace(given.arguments, model=candidate.model), result=result)
 
 
 def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) -> Outcome:
@@ -152,6 +145,8 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if (keyed := with_recorded_keys(model, operations)) is not model:
             model = keyed
             given = given._replace(arguments=replace(arguments, partition="key"))
+        if place_of(model) and result.verdict is not Verdict.VALID:  # the explanation looks at the replies again
+            recorded = without_repeated_keys(model, recorded, initial)
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.command.initial_hint import suggest_initial
 

@@ -1,8 +1,8 @@
 """Accounts for every field of a client's records, so that none is dropped in silence.
 
 A field is standard, an annotation, or else one of the operation's ``details``. The check warns about details that its
-model does not read (``unread_fields``). A file is refused if such a field evidently replaces ``value``. One that may
-replace ``time`` is never used, since it cannot be told from each client's own clock (``unread_clocks``).
+model does not read (``misread_warnings``). A file is refused if such a field evidently replaces ``value``. One that
+may replace ``time`` is never used, since it cannot be told from each client's own clock (``unread_clocks``).
 """
 
 from __future__ import annotations

@@ -48,8 +48,7 @@ class Audit:
 
         for name, ours in PORCUPINE_NAMES.items():
             if isroutine(getattr(model, name, None)) and not own_methods(model, [ours]):
-                found = self.doubts if ours == "partition" else self.warnings
-                found.append(f"the method {name} of model {name_of(model)!r} is not called. Name it {ours}")
+                self.warnings.append(f"the method {name} of model {name_of(model)!r} is not called. Name it {ours}")
 
         defined = version_hooks(model)
         if len(defined) == 1:

@@ -6,7 +6,10 @@ An ok operation got a reply, but the reply may be a rejection. These replies ack
     the value that was sent         Jepsen's clients repeat it
     a positive number               a version, a position or a count
     an identifier                   a string without spaces that has a digit or random letters
-    a list or an object of these    all fields must be known (``IDENTIFIER_FIELDS``, ``SUCCESS_WORDS``)
+    an HTTP status of success       200 or "201 Created"
+    a list of these
+    an object with an outcome       such as {"ok": true} or {"status": 200}, with any other fields except an error
+    an object of identifiers        ``IDENTIFIER_FIELDS``, and names such as ``message_id``
 
 Some models also know a rejection, such as false for a held mutex. Any other reply, such as "full", raises
 ``HistoryError``, because a wrong guess would give a wrong verdict. An operation of unknown outcome may have any reply.
@@ -15,12 +18,12 @@ Some models also know a rejection, such as false for a held mutex. Any other rep
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
-from linearizability.values import Keyword, as_key, equal, literal
+from linearizability.values import Keyword, as_integer, as_key, equal, literal
 from linearizability.values.maps import MAP_TYPES
 
 KAFKA_WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
@@ -33,9 +36,17 @@ MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
 ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, or a version or token such as "v17"'
 
 SUCCESS_WORDS = frozenset(
-    ("ok", "yes", "true", "done", "success", "saved", "stored", "written", "created", "updated", "deleted", "released")
+    """ok yes true done success successful succeeded completed ack acknowledged accepted applied committed saved stored
+    written created updated deleted added inserted appended removed queued enqueued pushed acquired granted released
+    """.split()  # noqa: SIM905
 )
 """Words that acknowledge an update. A field with such a name must have a value that is an acknowledgment too."""
+
+SUCCESS_STATUS = re.compile(r"20[0124](?: [A-Za-z ]+)?")
+
+STATUS_FIELDS = frozenset(("status", "status_code", "statusCode", "code", "result"))
+
+ERROR_FIELDS = ("error", "errors", "exception")
 
 IDENTIFIER_FIELDS = frozenset(
     ("header", "key", "id", "version", "revision", "rev", "etag", "token", "index", "offset", "position", "timestamp")
@@ -57,23 +68,37 @@ def is_acknowledgment(output: Any, sent: Any) -> bool:
     if output is None or output is True or output is UNKNOWN or equal(output, sent):
         return True
     if isinstance(output, MAP_TYPES):
-        return all(_is_success_field(name, value, sent) for name, value in output.items())
+        return _is_success_object(output, sent)
     if isinstance(output, list | tuple):
         return bool(output) and all(is_acknowledgment(item, sent) for item in output)  # [] may mean no rows changed
     if isinstance(output, bytes):
         output = output.decode("latin-1")
     if isinstance(output, str | Keyword):
         reported = output.name if isinstance(output, Keyword) else output
-        return reported == "" or reported.lower() in SUCCESS_WORDS or IDENTIFIER.fullmatch(reported) is not None
+        return reported == "" or _is_success(reported) or IDENTIFIER.fullmatch(reported) is not None
     return type(output) in (int, float) and output > 0
 
 
-def _is_success_field(name: Any, value: Any, sent: Any) -> bool:
-    if name in IDENTIFIER_FIELDS:
-        return True
-    if name in SUCCESS_WORDS:
-        return is_acknowledgment(value, sent)
-    return name == "value" and equal(value, sent)
+def is_success_status(output: Any) -> bool:
+    """Return whether a reply is an HTTP status that reports a success, as a number or as text."""
+    status = as_integer(output)
+    return type(status) in (int, str) and SUCCESS_STATUS.fullmatch(str(status)) is not None
+
+
+def _is_success(status: Any) -> bool:
+    word = status.name if isinstance(status, Keyword) else status
+    return word is True or is_success_status(word) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
+
+
+def _is_success_object(reply: Mapping[Any, Any], sent: Any) -> bool:
+    if any(map(reply.get, ERROR_FIELDS)) or not equal(reply.get("value", sent), sent):
+        return False
+
+    outcomes = [is_acknowledgment(value, sent) for name, value in reply.items() if name in SUCCESS_WORDS]
+    outcomes += [_is_success(value) for name, value in reply.items() if name in STATUS_FIELDS]
+    if outcomes:
+        return all(outcomes)
+    return all(name in IDENTIFIER_FIELDS or name == "value" or str(name).endswith("_id") for name in reply)
 
 
 def invalid_value(op: Operation, advice: str, problem: str = "") -> HistoryError:

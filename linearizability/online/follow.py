@@ -31,7 +31,9 @@ from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
 from linearizability.recording_mistakes.misread_warnings import add_warnings
 from linearizability.recording_mistakes.recorded_keys import is_one_object
+from linearizability.recording_mistakes.repeated_keys import repeats_keys, without_key
 from linearizability.root_causes.failed_writes import name_failed_writes
+from linearizability.root_causes.other_types import name_other_type
 from linearizability.root_causes.value_sources import name_sources
 from linearizability.subclass_overrides import online_of, own_methods
 from linearizability.values import equal
@@ -96,9 +98,9 @@ def follow(
         )
 
     def watch(
-        model: Model[Any], prepare: _Prepare, initial: Any = initial
+        model: Model[Any], prepare: _Prepare, initial: Any = initial, *, strips_keys: bool = False
     ) -> tuple[History, Result | None, StopReason]:
-        with closing(Tail(path, format, prepare)) as tail:
+        with closing(Tail(path, format, (lambda op: without_key(prepare(op))) if strips_keys else prepare)) as tail:
             watcher = Watcher(model, deadline_s, clock, initial)
             try:
                 start_once()
@@ -112,11 +114,14 @@ def follow(
         if end is not StopReason.VIOLATION:
             return recorded, None, end
 
+        if repeats_keys(model, recorded.operations, initial) and not strips_keys:
+            return watch(model, prepare, initial, strips_keys=True)
+
         # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
         matched = None if initial is None else model.match_initial(initial, recorded.operations)
         if not equal(matched, initial):
-            return watch(model, prepare, matched)
-        if prepare is not _stop_at_key:
+            return watch(model, prepare, matched, strips_keys=strips_keys)
+        if prepare is not _stop_at_key or strips_keys:
             return recorded, None, end
         return recorded, _explained(model, recorded, watcher, initial, Limits(clock, deadline_s)), end
 
@@ -169,7 +174,7 @@ def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: 
 
     result = confirm_verdict(model, [*recorded.operations, *recorded.failed], initial, limits, result)
     if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
-        result = name_sources(model, operations, result)
+        result = name_other_type(model, operations, name_sources(model, operations, result))
     result = replace(result, invalid_partition=())  # that check may have seen only a window of the history
     return name_failed_writes(model, operations, result, limits, run_trial)
 

@@ -1,11 +1,11 @@
-"""Recognizes histories whose operations seem to name several objects.
+"""Finds keys inside the values of a history, where its reads ask for them.
 
-    update                       read                        reply
-    ["x", 3]                     ["x", null], "x" or null    ["x", 3] or 3
-    {"id": "x", "value": 3}      {"id": "x"}, "x" or null    the same object, or 3
-    {"x": 3}                     {"x": null}, "x" or null    {"x": 3} or 3
+    update                       read                  reply
+    ["x", 3]                     ["x", null] or "x"    ["x", 3] or 3
+    {"id": "x", "value": 3}      {"id": "x"} or "x"    the same object, or 3
+    {"x": 3}                     {"x": null} or "x"    {"x": 3} or 3
 
-A pair or an object may also be the value of a single register. The reads tell: they need no argument otherwise. Only a
+A pair or an object may also be the value of a single register. Its reads need no argument, and so name no key. Only a
 sample is examined, since ``Keyed`` rejects any other operation that lacks its key.
 """
 
@@ -14,39 +14,27 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from enum import IntEnum
 from itertools import islice
 from typing import Any, NamedTuple
 
 from linearizability.history import UNKNOWN, Operation
-from linearizability.key_places import FIRST, ONLY_FIELD, WHOLE_VALUE, Field, KeyPlace
+from linearizability.key_places import FIRST, ONLY_FIELD, Field, KeyPlace
 from linearizability.model import INITIAL
 from linearizability.values import Keyword, Tagged, as_integer, as_key, equal
+from linearizability.values.maps import MAP_TYPES
 
 WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "drain", "acquire", "generate", "size")
 WITH_VALUE = ("write", "cas", "add", "broadcast", "enqueue", "push")
-
-KEY_NAMES = ("key", "k", "id", "name", "register", "path")
 
 KEY_TYPES = (int, str, Keyword, Tagged)
 
 SAMPLE_OPERATIONS = 100
 
 
-class Evidence(IntEnum):
-    """How strongly the operations suggest keys."""
-
-    REPLIES = 0  # reads have no argument, and return values that could have a key
-    POSSIBLE = 1  # reads have something that could be a key
-    STRONG = 2  # reads ask for keys that updates have
-    CERTAIN = 3  # all requests have one of the standard forms
-
-
 class Keys(NamedTuple):
-    """The keys that a history seems to have. ``partition`` is the value of that option, or "" if none reads them."""
+    """The keys in the values of a history. ``partition`` is the value of that option, or "" if none reads them."""
 
     place: KeyPlace
-    evidence: Evidence
     example: Operation
     partition: str
 
@@ -69,50 +57,59 @@ def sample_of(operations: Sequence[Operation]) -> list[Operation]:
 
     # If the updates could have keys, even a rare read matters.
     requests = [op.input for op in sample if _is_pair(op.input) and op.process is not INITIAL]
-    if all(f in WITH_VALUE and isinstance(value, list | tuple | dict) for f, value in requests):
+    if all(f in WITH_VALUE and isinstance(value, (list, tuple, *MAP_TYPES)) for f, value in requests):
         reads = (op for op in operations if type(op.input) is tuple and op.input and op.input[0] in WITHOUT_ARGUMENT)
         sample += islice(reads, SAMPLE_OPERATIONS)
     return sample
 
 
-def find_keys(operations: Sequence[Operation]) -> Keys | None:
-    """Return the keys that the operations seem to have apart from ``Operation.key``, or None."""
-    if operations and _is_pair(operations[0].input) and _lists_steps(*operations[0].input):
-        return None  # spares transactions the search for a read
-
-    sample = [op for op in sample_of(operations) if op.process is not INITIAL]
-    if not sample or not all(_is_pair(op.input) for op in sample):
-        return None
+def standard_keys(operations: Sequence[Operation]) -> Keys | None:
+    """Return the keys if every request has one in a form that the manual lists: Jepsen's pair, or a field ``key``."""
+    sample = _requests(operations)
     reads = [op for op in sample if op.input[0] in WITHOUT_ARGUMENT]
-    updates = [op for op in sample if op.input[0] not in WITHOUT_ARGUMENT]
-    if keys := _standard_keys(sample, reads):
-        return keys
-    if not reads:
+    if reads and all(isinstance(op.input[1], MAP_TYPES) and "key" in op.input[1] for op in sample):
+        return None if _has_other_value_field(sample, "key") else Keys(Field("key"), reads[0], "key")
+    if not all(_has_key(op, FIRST) for op in sample):
         return None
 
-    for place in _places(reads, updates):
-        if keys := _keys_at(place, reads, updates):
-            return keys
-    return _keys_beside_values(reads, updates)
-
-
-def find_keys_for_any_model(operations: Sequence[Operation]) -> Keys | None:
-    """Like ``find_keys``, but the operations may have any names. The requests must have several keys."""
-    sample = [op for op in sample_of(operations) if op.process is not INITIAL]
-    if not all(_is_pair(op.input) for op in sample):
-        return None
-
-    places: list[KeyPlace] = [*map(Field, KEY_NAMES)]
-    answered = [op for op in sample if op.output is not UNKNOWN and not isinstance(op.output, bool | None)]
-    if all(equal(_split(op.output, FIRST)[0], _split(op.input[1], FIRST)[0]) for op in answered):
-        places.append(FIRST)  # a key in this place must also be in the reply
-
-    for place in places:
-        keys = {as_key(_split(op.input[1], place)[0]) for op in sample}
-        may_be_request_ids = len(keys) == len(sample) and place.name != "key"
-        if len(keys) > 1 and as_key(None) not in keys and not may_be_request_ids:
-            return Keys(place, Evidence.POSSIBLE, sample[0], str(place.name))
+    for op in sample:
+        f, value = op.input
+        if f == "cas" or (f in WITHOUT_ARGUMENT and _split(value, FIRST)[1] is None):
+            return Keys(FIRST, op, "0")
     return None
+
+
+def requested_keys(operations: Sequence[Operation]) -> Keys | None:
+    """Return the keys if the argument of a read asks for one that an update has, in a place that all updates share."""
+    sample = _requests(operations)
+    reads = [op for op in sample if op.input[0] in WITHOUT_ARGUMENT and has_argument(op)]
+    updates = [op for op in sample if op.input[0] not in WITHOUT_ARGUMENT]
+    if not reads or not updates:
+        return None
+
+    value = updates[0].input[1]
+    places: list[KeyPlace] = [FIRST, ONLY_FIELD]
+    if isinstance(value, MAP_TYPES) and len(value) > 1:
+        places = [Field(name) for name in value if type(name) is str and name != "value"]
+    for place in places:
+        written = {as_key(_split(op.input[1], place)[0]) for op in updates}
+        example = next((op for op in reads if as_key(_requested_key(op, place)) in written), None)
+        if example is not None and as_key(None) not in written:
+            return Keys(place, example, _partition(place, sample))
+    return None
+
+
+def has_argument(op: Operation) -> bool:
+    """Some recorders copy a reply into its request."""
+    return op.input[1] is not None and not equal(op.input[1], op.output)
+
+
+def _requests(operations: Sequence[Operation]) -> list[Operation]:
+    """Return a sample of the clients' operations, or none if their requests cannot have keys."""
+    if operations and _is_pair(operations[0].input) and _lists_steps(*operations[0].input):
+        return []  # spares transactions the search for a read
+    sample = [op for op in sample_of(operations) if op.process is not INITIAL]
+    return sample if all(_is_pair(op.input) for op in sample) else []
 
 
 def with_keys_moved(operations: Sequence[Operation], place: KeyPlace) -> list[Operation]:
@@ -129,66 +126,6 @@ def with_keys_moved(operations: Sequence[Operation], place: KeyPlace) -> list[Op
     return moved
 
 
-def _standard_keys(sample: Sequence[Operation], reads: Sequence[Operation]) -> Keys | None:
-    """Recognize Jepsen's pairs, and objects with the field ``key``."""
-    if reads and all(isinstance(op.input[1], dict) and "key" in op.input[1] for op in sample):
-        return None if _has_other_value_field(sample, "key") else Keys(Field("key"), Evidence.CERTAIN, reads[0], "key")
-    if not all(_has_key(op, FIRST) for op in sample):
-        return None
-
-    for op in sample:
-        f, value = op.input
-        if f == "cas" or (f in WITHOUT_ARGUMENT and _split(value, FIRST)[1] is None):
-            return Keys(FIRST, Evidence.CERTAIN, op, "0")
-    return None
-
-
-def _places(reads: Sequence[Operation], updates: Sequence[Operation]) -> list[KeyPlace]:
-    """Return the places in which every update has something like a key, the most likely first."""
-    is_lock = reads[0].input[0] == "acquire"
-    if not updates and not is_lock:
-        return []
-
-    value = (updates or reads)[0].input[1]
-    places: list[KeyPlace] = [FIRST, ONLY_FIELD]
-    if isinstance(value, dict) and (len(value) > 1 or is_lock):
-        names = [name for name in value if type(name) is str and name != "value"]
-        places = [Field(name) for name in sorted(names, key=lambda name: name not in KEY_NAMES)]
-    elif is_lock:
-        places.append(WHOLE_VALUE)
-    return [place for place in places if all(_has_key(op, place) for op in updates or reads)]
-
-
-def _keys_at(place: KeyPlace, reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
-    written = {as_key(_split(op.input[1], place)[0]) for op in updates}
-    asking = [op for op in reads if _requested_key(op, place) is not None]
-    matching = [op for op in asking if as_key(_requested_key(op, place)) in written]
-    is_usual = not isinstance(place, Field) or place.name in KEY_NAMES
-    partition = _partition(place, [*updates, *reads])
-
-    # Some recorders copy a read's reply into its request.
-    example = next((op for op in matching if not equal(op.input[1], op.output)), None)
-    if example and is_usual:
-        return Keys(place, Evidence.STRONG, example, partition)
-    if matching or (asking and is_usual):
-        return Keys(place, Evidence.POSSIBLE, asking[0], partition)
-
-    example = next((op for op in reads if isinstance(op.output, list | tuple | dict)), None)
-    if example and is_usual and len(written) > 1 and any(op.input[0] == "write" for op in updates):
-        return Keys(place, Evidence.REPLIES, example, "")
-    return None
-
-
-def _keys_beside_values(reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
-    """Recognize a field of the records that reads share with updates, unlike the number of a request."""
-    for name in KEY_NAMES:
-        if all(op.details and name in op.details for op in (*reads, *updates)):
-            written = {as_key(op.details[name]) for op in updates if op.details}
-            if any(as_key(op.details[name]) in written for op in reads if op.details):
-                return Keys(Field(name), Evidence.POSSIBLE, reads[0], name)
-    return None
-
-
 def _partition(place: KeyPlace, sample: Sequence[Operation]) -> str:
     """Return the value of ``--partition`` that reads keys in this place, or ""."""
     if not all(_has_key(op, place) for op in sample):
@@ -203,7 +140,7 @@ def _has_other_value_field(sample: Sequence[Operation], key: str) -> bool:
         return False
     (name,) = names
     replies = [op.output for op in sample if op.input[0] == "read" and op.output not in (None, UNKNOWN)]
-    return any(not isinstance(reply, dict) or reply.get(name, UNKNOWN) is None for reply in replies)
+    return any(not isinstance(reply, MAP_TYPES) or reply.get(name, UNKNOWN) is None for reply in replies)
 
 
 def _has_key(op: Operation, place: KeyPlace) -> bool:

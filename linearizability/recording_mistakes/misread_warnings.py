@@ -7,29 +7,28 @@ signs that need a second check.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, cast
 
-from linearizability.formats.fields import NODE
-from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
+from linearizability.formats.fields import MAX_NAMED_FIELDS, NODE
+from linearizability.history import FAIL, OK, HistoryError, Operation
 from linearizability.model import Model
 from linearizability.model_wrappers import ModelWrapper
-from linearizability.models import BUILT_IN, OTHER_GUARANTEES, find
-from linearizability.models.keyed import STORES, Keyed
+from linearizability.models import BUILT_IN, OTHER_GUARANTEES
+from linearizability.models.keyed import Keyed, place_of
 from linearizability.models.operation_parsing import (
     KV_OPERATIONS,
     MAP_OPERATIONS,
-    SUCCESS_WORDS,
     is_word,
-    key_and_value,
     reject_misread_keys,
 )
-from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
-from linearizability.recording_mistakes.key_shapes import Evidence, find_keys, sample_of
-from linearizability.recording_mistakes.unread_fields import field_warnings
+from linearizability.models.reply_modes import UPDATES, WithReplies
+from linearizability.recording_mistakes.key_shapes import WITHOUT_ARGUMENT, has_argument, sample_of, standard_keys
+from linearizability.recording_mistakes.recorded_keys import have_several_keys
 from linearizability.root_causes.failing_part import COLLECTIONS
-from linearizability.values import Keyword, as_integer, equal, literal, value_key
+from linearizability.values import as_key, equal, literal, value_key
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
 
@@ -48,12 +47,21 @@ ELEMENT_OPERATIONS = {"set": ("add", ("contains", "remove")), "log": ("append", 
 
 REGISTERS = ("register", "cas-register")
 
+DEFAULTS = {
+    "value": "which counts as null",
+    "time": "so the order of the lines counts as the order of events",
+    "process": "so all calls count as one client's",
+}
+"""What follows from the absence of a standard field."""
+
 
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     warnings = [*field_warnings(model, operations), *result.warnings]
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         _reject_replies_without_key(model, operations)
+    if isinstance(model, Keyed) and model.place.is_beside:
+        warnings += _unshared_keys(operations)
     base = None if isinstance(model, Keyed) else built_in_base(model)
     if result.verdict is not Verdict.UNKNOWN and base is not None:
         warnings += _warnings(model, base, operations, result.verdict)
@@ -71,23 +79,22 @@ def _warnings(model: Model[Any], base: Model[Any], operations: Sequence[Operatio
     if verdict is Verdict.INVALID:
         if (missing := missing_partition(model, operations)) is not None:
             raise missing
+        warnings += _ignored_arguments(base, operations)
         if base.name in COLLECTIONS:
             _reject_empty_markers(cast("Collection[Any]", base), operations)
     return warnings
 
 
 def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> HistoryError | None:
-    """Return an error if every request seems to have a key but the model is a single object; else None."""
+    """Return an error if every request has a key but the model is a single object; else None."""
     if model.name not in BUILT_IN | OTHER_GUARANTEES or model.name in KEYED_MODELS or isinstance(model, Keyed):
         return None
 
-    # The reads of other models may have arguments, such as the node that is asked.
-    needed = Evidence.STRONG if model.name in REGISTERS else Evidence.CERTAIN
-    keys = find_keys(operations)
-    if keys is None or keys.evidence < needed:
+    keys = standard_keys(operations)
+    if keys is None:
         return None
     return HistoryError(
-        f"{_request(keys.example)}: every request seems to have a key, but the model {model.name} is a single object",
+        f"{_request(keys.example)}: every request has a key, but the model {model.name} is a single object",
         advice=keys.advice_to("give each key its own object") if model.orders_all_keys else keys.advice,
     )
 
@@ -101,106 +108,33 @@ def _reject_replies_without_key(model: Keyed, operations: Sequence[Operation]) -
             raise HistoryError(fault, advice="Record [key, reply]")
 
 
-class Ignored(NamedTuple):
-    """What was ignored, and how to check it. Each of the ``readers`` is a model that would check all those replies."""
-
-    description: str
-    advice: str
-    may_be_results: bool  # whether a reply has the type of a result, unlike an etag from a register of numbers
-    readers: Sequence[Model[Any]] = ()
-
-
 def built_in_base(model: Model[Any]) -> Model[Any] | None:
     """Return the built-in model of linearizability inside ``--partition``, ``--level`` and ``--replies``, if any."""
-    inner = _inside_keys_and_level(model)
+    inner = inside_keys_and_level(model)
     base = inner.model if isinstance(inner, WithReplies) else inner
     return base if BUILT_IN.get(base.name) is type(base) else None
 
 
-def _inside_keys_and_level(model: Model[Any]) -> Model[Any]:
+def inside_keys_and_level(model: Model[Any]) -> Model[Any]:
     inner = model.model if isinstance(model, Keyed) else model
     return inner.model if inner.orders_all_keys and isinstance(inner, ModelWrapper) else inner
 
 
-def ignored_replies(model: Model[Any], operations: Sequence[Operation]) -> Ignored | None:
-    """Return the replies that ``model`` does not check, or None if all are mere acknowledgments."""
-    base = built_in_base(model)
-    inner = _inside_keys_and_level(model)
-    if base is None or base.name not in UPDATES or (isinstance(inner, WithReplies) and inner.meaning == ACK):
-        return None
-
-    updates = UPDATES[base.name]
-    ignored = _answered_updates(operations, updates.names)
-    if isinstance(model, Keyed):
-        ignored = [model.place.take(op)[1] for op in ignored]
-    if isinstance(inner, WithReplies):
-        ignored = [op for op in ignored if not inner.reads_reply(op)]
-    ignored = [op for op in ignored if _is_informative(base.name, op)]
-    if not ignored:
-        return None
-
-    first = ignored[0]
-    count = "1 reply to an update was" if len(ignored) == 1 else f"{len(ignored)} replies to updates were"
-    description = (
-        f"{count} not checked, such as {literal(first.output)} to the {first.input[0]} of operation {first.index}"
-    )
-    if isinstance(inner, WithReplies):
-        expected = f"what --replies {inner.meaning} expects, with numbers as numbers"
-        advice = f"Record {expected}, or null for a reply that only acknowledges"
-        return Ignored(description, advice, may_be_results=True)
-    if model.guarantee:  # which gives them no meaning
-        return Ignored(description, f"Use --replies {ACK} if they only acknowledge", may_be_results=False)
-
-    options = " or ".join(f"--replies {meaning}" for meaning in updates.meanings) or "--model fenced-lock"
-    advice = f"Use {options} to check replies, or --replies {ACK} if they only acknowledge"
-    wrappers = [WithReplies(base, meaning) for meaning in updates.meanings]
-    fitting: list[Model[Any]] = [wrapper for wrapper in wrappers if all(map(wrapper.reads_reply, ignored))]
-    if not updates.meanings:
-        fitting.append(find("fenced-lock"))
-    readers = [Keyed(reader, model.place) if isinstance(model, Keyed) else reader for reader in fitting]
-    return Ignored(description, advice, _may_be_results(base.name, ignored), readers)
+def _unshared_keys(operations: Sequence[Operation]) -> list[str]:
+    first_users: dict[Hashable, Operation] = {}
+    if any(first_users.setdefault(as_key(op.key), op) is not op for op in operations) or len(first_users) < 2:
+        return []
+    return ["no two calls have the same 'key'. If that field identifies a request and not an object, rename it"]
 
 
-def _may_be_results(name: str, updates: Sequence[Operation]) -> bool:
-    """Return whether a reply of the ``updates`` could be a value of the object, a length or a token."""
-    types = {_type_of(op.output) for op in updates}
-    if name in REGISTERS:
-        return any(_type_of(op.input[1]) in types for op in updates)
-    if name in STORES:
-        if name == "map" and any(op.input[0] == "delete" or op.output in (0, 1) for op in updates):
-            return True
-        return any(_type_of(key_and_value(op)[1]) in types for op in updates)
-    has_numeral = any(isinstance(op.output, str) and op.output.removeprefix("-").isdecimal() for op in updates)
-    return has_numeral or not types.isdisjoint((int, bool))
-
-
-def _type_of(value: Any) -> type:
-    return list if type(value) is tuple else type(as_integer(value))
-
-
-def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
-    """Return the successful updates whose reply is more than an echo of the request."""
-    updates = [op for op in operations if op.outcome is OK and op.input[0] in names and op.output is not op.input[1]]
-    answered = [op for op in updates if op.output is not None and op.output is not UNKNOWN]
-    return [op for op in answered if not equal(op.output, op.input[1])]
-
-
-def _is_informative(name: str, op: Operation) -> bool:
-    """Return whether a reply that the model ignores by default says more than that the request succeeded."""
-    f, sent = op.input
-    reply = op.output
-    if type(reply) is bool:
-        return reply and name == "set"
-    if name in STORES:
-        key, written = key_and_value(op)
-        if equal(reply, key if f == "delete" else written):
-            return False
-    word = reply.name if isinstance(reply, Keyword) else reply
-    if isinstance(word, bytes):  # as from a client of Redis
-        word = word.decode(errors="replace")
-    return not (
-        reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
-    )
+def _ignored_arguments(base: Model[Any], operations: Sequence[Operation]) -> list[str]:
+    """Point out an argument that may explain a violation, because the model takes none."""
+    names = [f for f in WITHOUT_ARGUMENT if f != "read" or base.name in UPDATES]  # a read of a log has a window
+    example = next((op for op in operations if op.input[0] in names and has_argument(op)), None)
+    if example is None:
+        return []
+    advice = "If it names one of several objects, record it in a field 'key' beside the value"
+    return [f"{_request(example)}, which was not read. {advice}"]
 
 
 def _ignored_in_requests(operations: Sequence[Operation]) -> list[str]:
@@ -250,3 +184,73 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
 
 def _request(op: Operation) -> str:
     return f"operation {op.index}: {op.input[0]} has the value {literal(op.input[1])}"
+
+
+def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[str, ...]:
+    """Return the warnings about fields that the model does not read, or that are in the wrong record."""
+    detailed = [op for op in operations if op.details is not None]
+    examples = _unread(model, operations, detailed)
+    incomplete = [op for op in detailed if getattr(op.details, "missing", ())]
+
+    warnings = []
+    if examples:
+        warnings.append(_unread_sentence(examples, incomplete))
+    if misplaced := next(filter(has_misplaced_value, incomplete), None):
+        warnings.append(
+            f"operation {misplaced.index} ({misplaced.input[0]}) has its 'value' only in the wrong record, so it "
+            "counts as null. Record an argument in the invoke record, and a reply in the ok record"
+        )
+    return tuple(warnings)
+
+
+def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequence[Operation]) -> dict[Any, Operation]:
+    """Map each field that the model does not read to the first operation that has it."""
+    examples: dict[Any, Operation] = {}
+    known = {"value", "key", *model.reads_fields}  # the value of a fail or info record is no reply
+    names: set[Any] = set().union(*map(attrgetter("details"), detailed))
+    unread = names - known
+    for op in detailed:
+        if len(examples) == len(unread):
+            break
+        for name in op.details or ():
+            if name in unread:
+                examples.setdefault(name, op)
+
+    # A key does not matter if all operations have the same, or if the model finds it in the value.
+    keys = [(op, op.details["key"]) for op in detailed if op.details and "key" in op.details] if "key" in names else []
+    if "key" not in model.reads_fields:
+        keyed = [(op, op.key) for op in operations if op.key is not None]
+        keys += keyed if keyed and have_several_keys(operations) else []
+    place = place_of(model)
+    if place is None and "key" in model.reads_fields:
+        return examples
+    for op, key in keys:
+        if place is None or place.key_of(op) != as_key(key):
+            return examples | {"key": op}
+    return examples
+
+
+def _unread_sentence(examples: dict[Any, Operation], incomplete: Sequence[Operation]) -> str:
+    names = [literal(name) for name in list(examples)[:MAX_NAMED_FIELDS]]
+    if len(examples) > MAX_NAMED_FIELDS:
+        names.append(f"and {len(examples) - MAX_NAMED_FIELDS:,} more")
+    subject = f"the field {names[0]} was" if len(names) == 1 else f"the fields {', '.join(names)} were"
+    first = next(iter(examples.values()))
+    sentences = [f"{subject} not read, first in operation {first.index}"]
+
+    missing = {name for op in incomplete if op.details for name in getattr(op.details, "missing", ())}
+    sentences += [f"Records have no {name!r}, {effect}" for name, effect in DEFAULTS.items() if name in missing]
+    if "time" in missing:
+        sentences.append("If a field is a clock that all clients share, record it as 'time', in whole nanoseconds")
+    sentences.append("If a field names one of several objects, give it with --partition")
+    return ". ".join(sentences)
+
+
+def has_misplaced_value(op: Operation) -> bool:
+    if "value" not in getattr(op.details, "missing", ()):
+        return False
+    f, argument = op.input
+    if argument is None:
+        other = op.output if op.outcome is OK else (op.details or {}).get("value")
+        return other is not None
+    return f != "get" or op.key is not None  # otherwise the argument is the key, and a null reply was left out

@@ -1,9 +1,9 @@
 """Refuses a history whose verdict depends on how its records are read.
 
-A recorder may mean something else than the format does: its field ``timestamp`` may be the time, or the argument of
-``acquire`` the name of a lock. Where the records suggest such a reading, the history is checked in that reading too.
-The verdict stands if it is the same, or if the model rejects that reading. Otherwise only the user can tell which is
-meant, and the error says how.
+A recorder may have broken a rule of the format: it has put the time into a field ``timestamp``, or given a read an
+argument that names an object. The history is then checked as that recorder would have meant it, too. The verdict
+stands if it is the same, or if the model rejects that reading. Otherwise only the user can tell which is meant, and the
+error says how. The manual lists each reading, and none may rest on a mere resemblance.
 """
 
 from __future__ import annotations
@@ -13,26 +13,16 @@ from dataclasses import replace
 from typing import Any, NamedTuple, Self, TypeAlias
 
 from linearizability.formats.fields import CAUSES
-from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, Process, without_reply
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, without_reply
+from linearizability.key_places import Field
 from linearizability.model import Model
 from linearizability.models.keyed import Keyed
 from linearizability.models.reply_modes import UPDATES, WithReplies
-from linearizability.recording_mistakes.key_shapes import (
-    WITHOUT_ARGUMENT,
-    Keys,
-    find_keys,
-    find_keys_for_any_model,
-    with_keys_moved,
-)
-from linearizability.recording_mistakes.misread_warnings import (
-    REGISTERS,
-    built_in_base,
-    ignored_replies,
-    missing_partition,
-)
-from linearizability.recording_mistakes.unread_fields import has_misplaced_value
-from linearizability.subclass_overrides import own_methods
-from linearizability.values import equal, literal
+from linearizability.recording_mistakes.ignored_replies import ignored_replies
+from linearizability.recording_mistakes.key_shapes import Keys, requested_keys, standard_keys, with_keys_moved
+from linearizability.recording_mistakes.misread_warnings import KEYED_MODELS, built_in_base, has_misplaced_value
+from linearizability.recording_mistakes.recorded_keys import is_one_object, keys_identify_requests
+from linearizability.values import equal
 from linearizability.verdict import Result, Verdict
 
 Judge: TypeAlias = Callable[[Model[Any], Sequence[Operation]], Verdict]
@@ -41,8 +31,8 @@ Judge: TypeAlias = Callable[[Model[Any], Sequence[Operation]], Verdict]
 LOGS = ("log", "logs", "joined-logs")
 APPENDS = ("append", "append_if")
 
-HOLDERS_OPERATIONS = ("release", "renew")
-"""These are about the lock that their client has acquired last."""
+KEY_FIELDS = ("key", "id")
+"""In a history that is valid as one object, any other field of a read may name its client or its node."""
 
 
 class Reading(NamedTuple):
@@ -108,13 +98,20 @@ def _readings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
     if isinstance(model, Keyed):
         return
 
+    if verdict is Verdict.INVALID and is_one_object(model) and keys_identify_requests(operations):
+        advice = "No two calls have the same one. Give --partition key if it does, and otherwise rename the field"
+        yield Reading(Keyed(model, "key"), operations, "'key' names an object", advice)
+
     base = built_in_base(model)
-    if base is None and verdict is Verdict.INVALID:
-        yield from _by_keys_of_own_model(model, operations)
-    elif base is not None and verdict is Verdict.INVALID:
-        yield from _by_likely_keys(model, base, operations)
+    if base is not None and verdict is Verdict.INVALID:
         yield from _by_positions_from_zero(model, base, operations)
-    elif base is not None and missing_partition(model, operations) and (keys := find_keys(operations)):
+    if base is None or base.name in KEYED_MODELS:
+        return
+
+    keys = standard_keys(operations)
+    if keys is None and base.name in UPDATES:  # the argument of a log's read is a window
+        keys = requested_keys(operations)
+    if keys and (verdict is Verdict.INVALID or not isinstance(keys.place, Field) or keys.place.name in KEY_FIELDS):
         yield _by_keys(model, operations, keys)
 
 
@@ -166,32 +163,6 @@ def _by_keys(model: Model[Any], operations: Sequence[Operation], keys: Keys) -> 
     return Reading(Keyed(model, "key"), with_keys_moved(operations, keys.place), condition, advice)
 
 
-def _by_keys_of_own_model(model: Model[Any], operations: Sequence[Operation]) -> Iterator[Reading]:
-    """A model that tells the keys apart by itself fails once they are removed, so its verdict stands."""
-    if "key" in model.reads_fields or not own_methods(model, ("init", "step")) or own_methods(model, ("partition",)):
-        return
-    if keys := find_keys_for_any_model(operations):
-        advice = f"{keys.advice}. If the model is about all keys together, add 'key' to its reads_fields"
-        yield _by_keys(model, operations, keys)._replace(advice=advice)
-
-
-def _by_likely_keys(model: Model[Any], base: Model[Any], operations: Sequence[Operation]) -> Iterator[Reading]:
-    """Take the argument of a call that needs none for a key."""
-    ignored = [f for f in WITHOUT_ARGUMENT if f != "read" or base.name in UPDATES]  # a read of a log has a window
-    example = next((op for op in operations if op.input[0] in ignored and _has_argument(op)), None)
-    if example is None and base.name not in REGISTERS:
-        return
-
-    if keys := find_keys(operations):
-        yield _by_keys(model, operations, keys)
-    if example is not None and (keyed := _with_arguments_as_keys(operations, ignored)):
-        advice = (
-            "If it does, record it in a field 'key' beside the value, and use --partition key. Otherwise record null"
-        )
-        condition = f"the value {literal(example.input[1])} of operation {example.index} names one of several objects"
-        yield Reading(Keyed(model, "key"), keyed, condition, advice)
-
-
 def _by_positions_from_zero(model: Model[Any], base: Model[Any], operations: Sequence[Operation]) -> Iterator[Reading]:
     appends = [op for op in operations if op.input[0] in APPENDS] if base.name in LOGS else []
     first = next((op for op in appends if equal(op.output, 0)), None)
@@ -200,23 +171,3 @@ def _by_positions_from_zero(model: Model[Any], base: Model[Any], operations: Seq
         condition = f"positions count from 0, as in operation {first.index}"
         advice = "This model counts positions from 1, so add 1 to each"
         yield Reading(model, [later.get(op.index, op) for op in operations], condition, advice)
-
-
-def _has_argument(op: Operation) -> bool:
-    """Some recorders copy a reply into its request."""
-    return op.input[1] is not None and not equal(op.input[1], op.output)
-
-
-def _with_arguments_as_keys(operations: Sequence[Operation], names: Sequence[str]) -> list[Operation]:
-    """Return the operations with the arguments of those ``names`` as keys; none unless that gives each a key."""
-    last_keys: dict[Process, Any] = {}
-    keyed = []
-    for op in sorted(operations, key=lambda op: op.call):
-        f, argument = op.input
-        if f in names:
-            last_keys[op.process] = argument
-        key = last_keys.get(op.process) if f in (*names, *HOLDERS_OPERATIONS) else None
-        if key is None:
-            return []
-        keyed.append(replace(op, key=key))
-    return keyed

@@ -1,12 +1,13 @@
 """Finds the fields that may be the times of a history without ``time``, and that contradict the order of its lines.
 
-A field, or a pair such as ``start`` and ``end``, may be a clock if most calls and most completions have a number or a
-date in it, some call takes time, and it never runs backwards within a process. Its name does not matter. A record that
-lacks it gets the widest time that the other records of its process allow.
+A field, or a pair such as ``start`` and ``end``, may be a clock if it has dates, or numbers under a name for a time.
+Most calls and most completions must have it, some call must take time, and it must never run backwards within a
+process. A record that lacks it gets the widest time that the other records of its process allow.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -14,10 +15,19 @@ from decimal import Decimal
 from itertools import islice, product
 from operator import attrgetter
 from typing import Any, NamedTuple
+lazy from datetime import UTC, datetime
+lazy from email.utils import parsedate_to_datetime
 
 from linearizability.history import Operation, Order, Process
 from linearizability.model import INITIAL
-from linearizability.values import Tagged, literal
+from linearizability.values import Tagged, field_name, literal
+
+TIME_NAME = re.compile(
+    r"time|stamp|clock|\b(?:t|ts|at|when|now|date|epoch|start(?:ed)?|begin|end(?:ed)?|[mun]s|(?:milli|micro|nano)s)\b"
+)
+"""Matches the name of a time, in lowercase and with spaces between its words."""
+
+WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 
 MAX_FIELDS = 20
 """Only this many fields of a record are tried."""
@@ -68,7 +78,12 @@ def _at_call(op: Operation) -> Mapping[Any, Any]:
 def _names(records: Sequence[Mapping[Any, Any]], known: Collection[str]) -> list[Any]:
     """Return the fields in which one of the first records has an instant."""
     fields = (field for record in records[:FIRST_RECORDS] for field in record.items())
-    return list(dict.fromkeys(name for name, content in fields if name not in known and _instant(content) is not None))
+    return list(dict.fromkeys(name for name, content in fields if name not in known and _is_time(name, content)))
+
+
+def _is_time(name: Any, content: Any) -> bool:
+    is_named = TIME_NAME.search(" ".join(WORD.findall(field_name(name))).lower()) is not None
+    return _date(content) is not None or (is_named and _number(content) is not None)
 
 
 def _columns(records: Sequence[Mapping[Any, Any]], known: Collection[str]) -> dict[Any, list[Any]]:
@@ -100,21 +115,28 @@ def _fill_gaps(
 
 
 def _instant(content: Any) -> Any:
-    """Return a number, a number in a string, or an ISO or HTTP date as a number, and anything else as None."""
-    if isinstance(content, Tagged):
-        content = content.value
-    if type(content) is str:
-        from datetime import UTC, datetime
-        from email.utils import parsedate_to_datetime
+    """Return a number or a date as a number, and anything else as None."""
+    number = _number(content)
+    return _date(content) if number is None else number
 
+
+def _number(content: Any) -> Any:
+    if type(content) is str:
         with suppress(ArithmeticError):
-            number = Decimal(content)
-            return number if number.is_finite() else None
-        for parse in (datetime.fromisoformat, parsedate_to_datetime):
-            with suppress(ValueError, OverflowError):
-                moment = parse(content)
-                return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
-    return content if type(content) in (int, float, Decimal) and content == content else None
+            content = Decimal(content)
+    return content if type(content) in (int, float, Decimal) and Decimal(content).is_finite() else None
+
+
+def _date(content: Any) -> float | None:
+    """Return an ISO or HTTP date in seconds. A number such as "20270101" is none."""
+    text = content.value if isinstance(content, Tagged) else content
+    if type(text) is not str or _number(text) is not None:
+        return None
+    for parse in (datetime.fromisoformat, parsedate_to_datetime):
+        with suppress(ValueError, OverflowError):
+            moment = parse(text)
+            return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+    return None
 
 
 def _is_clock(calls: Sequence[Operation], called: Mapping[int, Any], returned: Mapping[int, Any]) -> bool:

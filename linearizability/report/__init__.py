@@ -20,6 +20,7 @@ from linearizability.history import History
 from linearizability.model import Model
 from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
 from linearizability.verdict import Result
+lazy from linearizability.recording_mistakes.repeated_keys import without_repeated_keys
 
 __all__ = ["contradiction_text", "write_report"]
 
@@ -42,6 +43,7 @@ def write_report(
     from linearizability.shared_output.html_document import write_atomically
 
     model = with_recorded_keys(model, (*history.operations, *history.failed))
+    history = without_repeated_keys(model, history)
     target = Path(target)
     write_atomically(target, page.render(model, history, result, command, notes=notes, folder=target.parent))
 

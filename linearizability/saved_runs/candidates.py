@@ -1,19 +1,16 @@
-"""Checks a history in each way that fits its operations, and accepts a verdict only if all agree.
+"""Checks a history with each model that fits its operations, and accepts a verdict only if all agree.
 
 Otherwise the weakest model could pass a system that promised more, and the strongest could fail one that promised less.
 """
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple
 
 from linearizability.history import CheckError
-from linearizability.recording_mistakes.key_shapes import Evidence, Keys
-from linearizability.recording_mistakes.recorded_keys import DoubtfulKeys
 from linearizability.verdict import Result, Verdict
 
 WEAKER = {
@@ -28,29 +25,16 @@ WEAKER = {
 
 
 class Candidate(NamedTuple):
-    """A plausible model, with what distinguishes it and the doubtful ``keys`` by which it splits the history."""
+    """A plausible model, with what distinguishes it."""
 
     model: str
     meaning: str = ""
-    keys: Keys | None = None
-
-    @property
-    def is_selectable(self) -> bool:
-        """Return whether options select it for the history as it was recorded."""
-        return self.keys is None or bool(self.keys.partition)
 
     def implies(self, other: Candidate) -> bool:
-        if self.keys is other.keys:
-            return other.model in WEAKER.get(self.model, ())
-        # The last write of all is also the last write of its key.
-        return self.model == other.model and other.keys is not None and other.keys.evidence is Evidence.REPLIES
+        return other.model in WEAKER.get(self.model, ())
 
     def __str__(self) -> str:
-        if self.keys is None:
-            return f"--model {self.model}"
-        if self.is_selectable:
-            return f"--model {self.model} --partition {shlex.quote(self.keys.partition)}"
-        return f"one {self.model} for each key"
+        return f"--model {self.model}"
 
 
 class Agreement(NamedTuple):
@@ -81,8 +65,6 @@ def compare(
         is_last = len(answers) == len(candidates) - 1
         try:
             results[position] = check(candidates[position], left_s if is_last else left_s / 2)
-        except DoubtfulKeys:
-            raise
         except CheckError as error:
             return error
         return _certain_verdict(results[position])
@@ -99,7 +81,7 @@ def compare(
                 answers[number] = verdict  # even if its own check ran out of time
 
     verdicts = {answer for answer in answers.values() if isinstance(answer, Verdict)}
-    usable = [n for n, result in results.items() if result.verdict in verdicts and candidates[n].is_selectable]
+    usable = [n for n, result in results.items() if result.verdict in verdicts]
     if len(verdicts) != 1 or not usable:
         # A weaker model that can find no violation may still be unable to decide, so the list infers nothing.
         raise CheckError(_options(candidates, {number: own_answer(number) for number in answers}, results))
@@ -138,5 +120,4 @@ def _options(
         is_guess = number in results and results[number].verdict is not shown[number]
         answer = "invalid, if the system had converged by the last read" if is_guess else shown[number]
         lines.append(f"  {candidate}{meaning}: {answer}")
-    lines += {each.keys.advice for each in candidates if each.keys and not each.is_selectable}
     return "\n".join(lines)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from linearizability.history import OK, CheckError, History, Operation
 from linearizability.key_places import KeyPlace, named_place, place_in
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
-from linearizability.recording_mistakes.key_shapes import Evidence, Keys, find_keys
+from linearizability.recording_mistakes.key_shapes import requested_keys, standard_keys
 from linearizability.recording_mistakes.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.recording_mistakes.recorded_keys import keys_name_objects
 from linearizability.saved_runs.availability import SOME, TOTAL
@@ -120,23 +120,19 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation], place: K
         return
 
     used = {op.input[0] for op in operations}
-    doubtful = None
-    if place is None:
-        place, doubtful = _find_place(operations)
+    place = place or _find_place(operations)
 
     plausible = {model: ""} if model else plausible_models(operations, used, place)
     first = next(iter(plausible))
-    if not model and first in REGISTERS and (doubtful is None or doubtful.evidence is Evidence.REPLIES):
+    if not model and first in REGISTERS and (place or not requested_keys(operations)):
         require_register(first, operations, place)
 
-    if model or (len(plausible) == 1 and doubtful is None):
+    if model or len(plausible) == 1:
         choices.choose({"model": first}, f"it fits the operations ({listed(used)})")
     else:
         from linearizability.saved_runs.candidates import Candidate
 
         choices.candidates = [Candidate(name, meaning) for name, meaning in plausible.items()]
-        if doubtful is not None:
-            choices.candidates += [Candidate(name, meaning, doubtful) for name, meaning in plausible.items()]
     if place and _is_single_object(first):
         choices.choose({"partition": str(place.name)}, "every request has a key there")
 
@@ -145,14 +141,12 @@ def _is_single_object(model: str) -> bool:
     return (model in BUILT_IN or model in OTHER_GUARANTEES) and model not in KEYED_MODELS
 
 
-def _find_place(operations: Sequence[Operation]) -> tuple[KeyPlace | None, Keys | None]:
-    """Return the evident place of the keys or None, and the keys that the operations only may have."""
+def _find_place(operations: Sequence[Operation]) -> KeyPlace | None:
+    """Return the place in which every request has a key, if there is one."""
     if not any(op for op in operations if op.key is None) and keys_name_objects(operations):
-        return named_place("key"), None
-    keys = find_keys(operations)
-    if keys is not None and keys.evidence is Evidence.CERTAIN:
-        return named_place(keys.partition), None
-    return None, keys
+        return named_place("key")
+    keys = standard_keys(operations)
+    return None if keys is None else named_place(keys.partition)
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:

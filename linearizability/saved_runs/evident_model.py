@@ -71,7 +71,8 @@ def plausible_models(operations: Sequence[Operation], used: set[str], place: Key
 
     for required, optional, candidates in BY_OPERATIONS:
         if used.intersection(required) and used <= {*required, *optional}:
-            return candidates
+            is_map = candidates is KEY_VALUE_STORES and any(_is_null_get(op) for op in operations)
+            return {"map": ""} if is_map else candidates
 
     if "add" in used and used <= {"add", "read", FINAL_READ}:
         return _sets_or_counters(operations, place)
@@ -86,6 +87,10 @@ def plausible_models(operations: Sequence[Operation], used: set[str], place: Key
         f"{NO_MODEL}, and none is evident from the operations ({listed(used) or 'there are none'}). "
         f"Select one with --model, or write your own and give --model FILE.py:CLASS; known models: {known}"
     )
+
+
+def _is_null_get(op: Operation) -> bool:
+    return op.output is None and op.input[0] == "get"
 
 
 def listed(names: set[str]) -> str:

@@ -362,3 +362,12 @@ def test_returning_self_is_recorded_as_none():
     recording = Recording("register", names={"write": "write"})
     recording.of(Fluent()).write(1).write(2)
     assert recording.failure() is None
+
+
+def test_an_annotation_that_only_a_type_checker_can_resolve_is_left_alone():
+    source = "class Cell:\n    def write(self, value: Imported) -> Imported: ..."
+    names = {}
+    exec(compile(source, "cell.py", "exec", dont_inherit=True), names)
+    recording = Recording("register")
+    recording.of(names["Cell"]()).write(value=1)
+    assert [operation.input for operation in recording.operations()] == [("write", 1)]

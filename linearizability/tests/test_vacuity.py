@@ -221,18 +221,17 @@ def test_checked_replies_to_updates_count_as_reads(model):
 
 @pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.UNKNOWN, Outcome.OK])
 @pytest.mark.parametrize("level", ["", "sequential"])
-def test_a_key_that_answered_no_read_after_its_update_gives_unknown(level, outcome):
+def test_a_key_that_answered_no_read_after_its_update_is_counted(level, outcome):
     def verdict(*steps):
         result = check(Keyed(find("register", level=level), "0"), calls(*steps))
-        assert ("1 of 2 partitions, such as key 'b'" in result.reason) == (result.verdict == "unknown")
-        return result.verdict, result.warnings
+        return result.verdict, tuple("1 of 2 partitions, such as key 'b'" in each for each in result.warnings)
 
     update = [(("write", ["a", 4]), None), (("read", ["a", None]), ["a", 4])]
     write = (("write", ["b", 4]), None)
     lost = (("read", ["b", None]), outcome)
     answered = (("read", ["b", None]), ["b", 4])
-    assert verdict(*update, write, lost) == ("unknown", ())
-    assert verdict(lost, write, *update, lost) == ("unknown", ())
+    assert verdict(*update, write, lost) == ("valid", (True,))
+    assert verdict(lost, write, *update, lost) == ("valid", (True,))
     assert verdict(*update, write, lost, answered) == ("valid", ())
     assert verdict(*update, lost, write) == ("valid", ())
     assert verdict(write, *update, (("read", ["a", None]), outcome)) == ("valid", ())
@@ -262,8 +261,33 @@ def test_only_the_first_calls_of_an_ordinary_history_are_classified():
     assert len(asked) < 5
 
 
-@pytest.mark.parametrize(("outcome", "verdict"), [(Outcome.FAIL, "valid"), (Outcome.UNKNOWN, "unknown")])
-def test_a_refused_update_is_no_lost_read_of_its_key(outcome, verdict):
+def keys_read(answered, silent):
+    steps = [(("write", [key, 4]), None) for key in range(answered + silent)]
+    steps += [(("read", [key, None]), [key, 4] if key < answered else Outcome.UNKNOWN) for key in range(len(steps))]
+    return calls(*steps)
+
+
+@pytest.mark.parametrize(("answered", "silent", "verdict"), [(9, 1, "valid"), (3, 3, "valid"), (2, 3, "unknown")])
+def test_the_verdict_is_unknown_if_most_keys_that_were_read_got_no_answer(answered, silent, verdict):
+    result = check(Keyed(find("register"), "0"), keys_read(answered, silent))
+    assert result.verdict == verdict
+    assert f"in {silent} of {answered + silent} partitions" in " ".join((result.reason, *result.warnings))
+
+
+@pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.UNKNOWN])
+@pytest.mark.parametrize(("f", "is_final"), [("read", True), ("final-read", False)])
+@pytest.mark.parametrize(("retried", "verdict"), [("a", "unknown"), ("b", "valid")])
+def test_a_key_whose_final_reads_got_no_answer_gives_unknown(outcome, f, is_final, retried, verdict):
+    tested = [step for key in "ab" for step in [(("add", [key, 4]), None), (("read", [key, None]), [key, 4])]]
+    history = calls(*tested, ((f, ["b", None]), outcome), ((f, [retried, None]), [retried, 4]))
+    history[-2:] = [replace(op, is_final=is_final) for op in history[-2:]]
+    result = check(Keyed(find("counter"), "0"), history)
+    assert result.verdict == verdict
+    assert ("no final read of key 'b'" in result.reason) == (verdict == "unknown")
+
+
+@pytest.mark.parametrize(("outcome", "warnings"), [(Outcome.FAIL, 0), (Outcome.UNKNOWN, 1)])
+def test_a_refused_update_is_no_lost_read_of_its_key(outcome, warnings):
     tested = [(("write", ["a", 4]), None), (("read", ["a", None]), ["a", 4])]
     history = calls(*tested, (("write", ["b", 4]), None), (("cas", ["b", [1, 2]]), outcome))
-    assert check(Keyed(find("cas-register"), "0"), history).verdict == verdict
+    assert len(check(Keyed(find("cas-register"), "0"), history).warnings) == warnings

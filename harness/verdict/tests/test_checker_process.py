@@ -55,7 +55,7 @@ def test_an_unreadable_history_is_unknown(tmp_path):
 
 
 def test_replies_that_may_be_wrong_results_give_unknown_with_advice_for_a_run(tmp_path):
-    calls = [("write", 1, "ok", 7), ("read", None, "ok", 1)]
+    calls = [("write", 1, "ok", None), ("write", 2, "ok", 1), ("write", 3, "ok", 1), ("read", None, "ok", 3)]
     found = checked(tmp_path, calls)
     assert (found.verdict, found.is_unreadable) == ("unknown", False)
     assert "`check_options`" in found.parts[1]

@@ -212,12 +212,11 @@ def test_a_state_that_only_fills_a_cache_keeps_a_violation():
     assert (result.verdict, result.warnings) == ("invalid", ())
 
 
-def test_only_the_method_of_porcupine_that_decides_costs_the_verdict():
-    assert "Name it partition" in doubt(register(Partition=lambda *_: []), STALE)
-
-    result = check(register(DescribeState=lambda *_: ""), STALE)
+@pytest.mark.parametrize(("theirs", "ours"), [("Partition", "partition"), ("DescribeState", "describe_state")])
+def test_a_method_with_the_name_of_porcupine_gets_a_hint_and_keeps_the_verdict(theirs, ours):
+    result = check(register(**{theirs: lambda *_: []}), STALE)
     assert result.verdict == "invalid"
-    assert "Name it describe_state" in result.warnings[0]
+    assert f"Name it {ours}" in result.warnings[0]
 
 
 def moving(**changes):
@@ -310,7 +309,7 @@ def test_following_gives_no_verdict_that_a_mistake_in_the_model_may_have_caused(
     def stop(seconds):
         raise KeyboardInterrupt
 
-    _, result, _ = follow(register(Partition=lambda *_: []), history(tmp_path, 2, 1), sleep=stop)
+    _, result, _ = follow(register(partition=lambda _, ops: {0: ops[1:]}), history(tmp_path, 2, 1), sleep=stop)
     assert result.verdict == "unknown"
 
 

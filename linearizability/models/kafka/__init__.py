@@ -117,10 +117,11 @@ class Kafka(Model[None]):
                 "Poll until nothing is left",
             )
             return Decision(Verdict.UNKNOWN, reason)
-        warning = (
-            f"{unpolled}, the last of their keys. Consumers may lag, so that is allowed. "
-            "To check them, assign every key after the last send, and poll until nothing is left"
-        )
+        advice = "To check them, assign every key after the last send, and poll until nothing is left"
+        if delivery.late_poll is not None:
+            late = f"operation {delivery.late_poll.index} polled after the last send to one of their keys"
+            return Decision(Verdict.UNKNOWN, sentences(f"{unpolled}, which may be lost or late: {late}", advice))
+        warning = f"{unpolled}, and no poll asked for them after the last send to their keys. {advice}"
         return Decision(Verdict.VALID, reason, warnings=(warning,))
 
 

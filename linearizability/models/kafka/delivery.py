@@ -27,6 +27,7 @@ class Delivery(NamedTuple):
     polled: int
     unconfirmed: Sequence[Entry] = ()  # committed messages that nobody polled, but that no poll had to return either
     began_final_polls: bool = False  # whether a client set out to poll one of those
+    late_poll: Operation | None = None  # one for the key of such a message, after the last send to that key
 
 
 def check_delivery(logs: Logs) -> Delivery:
@@ -58,7 +59,28 @@ def check_delivery(logs: Logs) -> Delivery:
         else:
             unconfirmed.append(send)
 
-    return Delivery(committed, len(delivered), unconfirmed, any(map(final_polls.began_for, unconfirmed)))
+    began_final_polls = any(map(final_polls.began_for, unconfirmed))
+    return Delivery(committed, len(delivered), unconfirmed, began_final_polls, _late_poll(logs, committed, unconfirmed))
+
+
+def _late_poll(logs: Logs, committed: Sequence[Entry], unconfirmed: Sequence[Entry]) -> Operation | None:
+    """Find an answered poll of a key that lacks an acknowledged message, which began after the key's last send."""
+    last_acks = {send.key: -math.inf for send in unconfirmed if send.op.outcome is OK}
+    for send in committed:
+        if send.key in last_acks and send.op.outcome is OK:
+            last_acks[send.key] = max(last_acks[send.key], send.op.ret or 0)
+
+    # A poll asks for the keys that its client was given last. In a history without assignments, it asks for all.
+    has_assignments = any(call.keys is not None for call in logs.calls)
+    due_by_default = math.inf if has_assignments else min(last_acks.values(), default=math.inf)
+    due: dict[Process, float] = {}
+    for call in ticking(logs.calls, logs.tick):
+        op = call.op
+        if call.keys is not None and op.outcome is not FAIL:
+            due[op.process] = min((last_acks.get(key, math.inf) for key in call.keys), default=math.inf)
+        elif call.has_polled and op.outcome is OK and op.call > due.get(op.process, due_by_default):
+            return op
+    return None
 
 
 def _later_polls(

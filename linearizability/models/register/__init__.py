@@ -17,7 +17,13 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import READ, UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.intervals import is_hard_to_search
-from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
+from linearizability.models.operation_parsing import (
+    is_success_status,
+    is_word,
+    parse_request,
+    reject_reply,
+    require_acknowledgment,
+)
 from linearizability.models.register import fast_path
 from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, valid_for_any_init
@@ -207,8 +213,9 @@ def require_cas_reply(op: Operation, sent: Any) -> None:
     """Raise ``HistoryError`` unless the reply to a compare-and-set is a success or a mismatch."""
     output = op.output
     is_success = output is None or output is True or output is UNKNOWN
-    if not (is_success or is_mismatch(output) or equal(output, sent) or is_word(output, "ok")):
-        expected = 'null, true, "ok" and the pair itself (the value was set), false and "mismatch" (it was another one)'
+    is_known = is_success or is_mismatch(output) or equal(output, sent)
+    if not (is_known or is_word(output, "ok") or is_success_status(output)):
+        expected = 'null, true, "ok", 200 or the pair itself if the value was set, or false or "mismatch" if not'
         reject_reply(op, expected)
 
 

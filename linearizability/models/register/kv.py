@@ -4,10 +4,10 @@ All take ``("get", key)``, ``("put", (key, value))`` and ``("cas", (key, (old, n
 ``cas-register``. A request's value may also be an object: ``{"key": ..., "value": ...}``. If the operation
 has a ``key``, the value is only what is written.
 
-``kv`` adds ``("append", (key, value))``, and a missing key holds the empty string. Each key is a partition, in which
-inputs are rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)`` and ``("cas", (old, new))``.
-``kv-whole`` gives the same verdicts without partitioning, except during ``--follow``; it exists to show how much slower
-that is.
+``kv`` adds ``("append", (key, value))``, and a missing key holds the empty string, for which a get may return null.
+Each key is a partition, in which inputs are rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)``
+and ``("cas", (old, new))``. ``kv-whole`` gives the same verdicts without partitioning, except during ``--follow``; it
+exists to show how much slower that is.
 
 ``map`` adds ``("delete", key)`` and ``("put_if_absent", (key, value))``. A missing key holds null, and putting null
 deletes. A delete returns true if the key existed, false if not, and null if that is not known. Each key is a partition,
@@ -51,6 +51,8 @@ lazy from linearizability.models.register.appends_guide import guides
 
 OVERWRITES = frozenset(("put", "cas"))
 """The requests after which a key's value need not start with its old value."""
+
+ONLY_STRINGS = "Values are strings; the model map takes any value"
 
 MAX_VALUE_CHARACTERS = 40
 """Only the end of a longer value is shown, since appends differ there."""
@@ -104,8 +106,8 @@ class KeyValue(_StringStore[str]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         parts = TrustedPartitions()
         for op in operations:
-            label, input = _parse_kv(op)
-            projected = rewrite(op, input, op.output)
+            label, input, output = _parse_kv(op)
+            projected = rewrite(op, input, output)
             parts.setdefault(label, []).append(projected)
         return parts
 
@@ -151,28 +153,27 @@ def _kv_access(op: Operation) -> Access | str:
     return str(op.input[-1]) if op.input[0] == "append" else register_access(op)
 
 
-def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
-    """Return an operation's key, and its input without the key. Raise ``HistoryError`` if it is invalid."""
+def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any], Any]:
+    """Return an operation's key, its input without the key, and its output. Raise ``HistoryError`` if it is invalid."""
     f, value = parse_request(op.input, KV_OPERATIONS, op.index)
     key, written = key_and_value(op)
     if f == "get":
-        if op.output is not UNKNOWN and not isinstance(op.output, str):
-            raise HistoryError(
-                f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
-            )
-        return as_key(key), (f, None)
+        output = "" if op.output is None else op.output
+        if output is not UNKNOWN and not isinstance(output, str):
+            raise HistoryError(f"operation {op.index} got {literal(output)}", advice=ONLY_STRINGS)
+        return as_key(key), (f, None), output
     if f == "cas":
         written = parse_cas(written, op.index)
     if not (all(isinstance(one, str) for one in written) if f == "cas" else isinstance(written, str)):
         raise HistoryError(
             f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
-            advice="Values are strings; the model map takes any value",
+            advice=ONLY_STRINGS,
         )
     if f == "cas":
         require_cas_reply(op, written)
     elif op.output is not None and not is_acknowledgment(op.output, written):
         require_acknowledgment(op, value)
-    return as_key(key), (f, written)
+    return as_key(key), (f, written), op.output
 
 
 def _format_string(value: str) -> str:
@@ -194,9 +195,9 @@ class WholeKeyValue(_StringStore[Contents]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         whole: list[Operation] = []
         for op in operations:
-            key, input = _parse_kv(op)
+            key, input, output = _parse_kv(op)
             request = (input[0], key, input[1])
-            whole.append(rewrite(op, request, op.output))
+            whole.append(rewrite(op, request, output))
         return {WHOLE: whole}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:

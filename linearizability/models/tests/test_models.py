@@ -80,7 +80,7 @@ def test_the_key_value_model_checks_each_key() -> None:
         ("cas-register", ("cas", 5), None),
         ("kv", ("put", 5), None),
         ("kv", ("put", ("k", 5)), None),
-        ("kv", ("get", "k"), None),
+        ("kv", ("get", "k"), 5),
     ],
 )
 def test_operations_of_another_model_are_refused(model: str, input: Any, output: Any) -> None:

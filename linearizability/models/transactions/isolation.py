@@ -11,7 +11,7 @@ from linearizability.limits import gc_paused
 from linearizability.model import Model, ModelError, State
 from linearizability.models.transactions.dependency_graph.examples import Argument, Finding
 from linearizability.models.transactions.dependency_graph.findings import Analysis, Infer, allowed_argument, analyze
-from linearizability.models.transactions.dependency_graph.inference import Inference
+from linearizability.models.transactions.dependency_graph.inference import Inference, MissingWrite
 from linearizability.models.transactions.levels import (
     DEFAULT_LEVEL,
     KNOWN_LEVELS,
@@ -69,6 +69,8 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
             f"no final read of {inference.key_name(unread[0])} was answered, so its {inference.writes_noun} may be lost"
         )
         return Decision(Verdict.UNKNOWN, sentences(fault, "Repeat each final read until it succeeds"))
+    if unseen := list(inference.unseen_writes()):
+        return Decision(Verdict.UNKNOWN, _describe_unseen(inference, unseen))
     warnings = _durability_warnings(inference, level)
     if not inference.has_observed_writes:
         warnings.append(inference.describe_unobserved())
@@ -179,6 +181,17 @@ def _without_final_answer(inference: Inference) -> list[Hashable]:
             if function_of(function) == READ:
                 is_read[as_key(name)] = is_read.get(as_key(name), False) or is_answered(op)
     return [key for key, has_answer in is_read.items() if not has_answer]
+
+
+def _describe_unseen(inference: Inference, unseen: Sequence[MissingWrite]) -> str:
+    first = unseen[0]
+    example = f"{inference.name(first.reader)} missed the {show(first.value)} of {inference.name(first.writer)}"
+    return sentences(
+        f"{len(unseen):,} of the acknowledged {inference.writes_noun} may be lost: the reads that began after the last "
+        "one to their key all lack them, but this level allows stale reads",
+        f"For example, {example} in {inference.key_name(first.key)}",
+        "Read each key once the database has converged, and mark those reads with final?",
+    )
 
 
 def _durability_warnings(inference: Inference, level: Level) -> list[str]:

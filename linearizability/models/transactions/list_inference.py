@@ -415,6 +415,22 @@ class ListInference(Inference):
                     if self.is_acknowledged_before(unreported[element], reader):
                         yield MissingWrite(unreported.pop(element), reader, key.name, element)
 
+    def unseen_writes(self) -> Iterator[MissingWrite]:
+        for key in self.keys.values():
+            acknowledged = [writer for writer in key.writers.values() if self.operations[writer].outcome is OK]
+            if not acknowledged:
+                continue
+            last = max(acknowledged, key=lambda writer: self.operations[writer].ret or 0)
+            later = [read for read in key.reads if self.is_acknowledged_before(last, read[0])]
+            reader, longest = _longest(later)
+            if not later or len(longest) == len(key.writers):
+                continue
+
+            present = set(longest)
+            for element, writer in key.writers.items():
+                if element not in present and self.operations[writer].outcome is OK:
+                    yield MissingWrite(writer, reader, key.name, element)
+
     def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
         shared = (self._evidence(name) for name in self._keys_of(source) if name in self._keys_of(target))
         return fewest_others((evidence.edge(kind, source, target, among) for evidence in shared), among)

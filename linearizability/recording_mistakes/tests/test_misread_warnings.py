@@ -79,23 +79,9 @@ class Revisions(Model):
 
 
 @pytest.mark.parametrize("place", ["key", "id", 0])
-def test_a_users_model_is_not_blamed_for_keys_that_it_ignores(place):
-    def history(keys, replies):
-        requests = [("bump", {place: key} if place else [key, None]) for key in keys]
-        replies = replies if place else [*zip(keys, replies, strict=True)]
-        return sequence(*zip(requests, replies, strict=True))
-
-    with pytest.raises(HistoryError, match=f"valid if each request has a key.* --partition {place} "):
-        check(Revisions(), history("aba", [1, 1, 2]))
-    assert check(Revisions(), history("aba", [1, 1, 1])).verdict is Verdict.INVALID
-    assert check(Keyed(Revisions(), str(place)), history("aba", [1, 1, 2])).verdict is Verdict.VALID
-
-    assert not check(Revisions(), history("aba", [1, 2, 3])).warnings
-    assert not check(Revisions(), history("aaa", [1, 1, 2])).warnings
-    assert not check(Keyed(Revisions(), str(place)), history("aba", [1, 2, 3])).warnings
-
-
-def test_pairs_suggest_no_keys_if_the_replies_lack_them():
-    result = check(Revisions(), sequence(*[(("bump", [key, None]), 1) for key in "aba"]))
-    assert result.verdict is Verdict.INVALID
-    assert not result.warnings
+def test_a_users_model_decides_what_the_values_of_its_requests_mean(place):
+    requests = [("bump", {place: key} if place else [key, None]) for key in "aba"]
+    replies = [1, 1, 2] if place else [*zip("aba", [1, 1, 2], strict=True)]
+    history = sequence(*zip(requests, replies, strict=True))
+    assert check(Revisions(), history).verdict is Verdict.INVALID
+    assert check(Keyed(Revisions(), str(place)), history).verdict is Verdict.VALID

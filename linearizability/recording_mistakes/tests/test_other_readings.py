@@ -8,7 +8,7 @@ import pytest
 
 from linearizability import HistoryError, check, formats
 from linearizability.models import find
-from linearizability.recording_mistakes.tests.test_unread_fields import END_OF_RUN, calls, edn
+from linearizability.recording_mistakes.tests.test_unread_fields import END_OF_RUN, calls, edn, renamed
 from linearizability.recording_mistakes.tests.test_unread_fields import checked as checked
 from linearizability.tests.support import sequence
 
@@ -156,6 +156,10 @@ def test_an_error_changes_nothing_in_a_history_without_invocations(checked):
     assert checked(completions, model="register", level="sequential")[0] == "invalid"
 
 
+PAIRS = [(("write", [1, 5]), None), (("write", [2, 6]), None)]
+ROWS = [(("write", {"row": 1, "value": 5}), None), (("write", {"row": 2, "value": 6}), None)]
+
+
 def acquire(name, reply=None):
     return ("acquire", name), reply
 
@@ -167,10 +171,8 @@ def appends(*positions):
 @pytest.mark.parametrize(
     ("name", "steps", "advice"),
     [
-        ("mutex", [acquire("a"), acquire("b")], "--partition"),
-        ("fenced-lock", [acquire("a", 1), (("release", 1), None), acquire("b", 1)], "--partition key"),
-        ("unique-ids", [(("generate", "a"), 1), (("generate", "b"), 1)], "--partition key"),
-        ("register", [(("write", [1, 5]), None), (("write", [2, 6]), None), (("read", None), [1, 5])], "each key"),
+        ("register", [*PAIRS, (("read", 1), 5)], "in a field 'key'"),
+        ("register", [*ROWS, (("read", {"row": 1}), 5)], "--partition row"),
         ("log", appends(0, 1), "add 1 to each"),
     ],
 )
@@ -183,10 +185,11 @@ def test_a_history_that_is_valid_in_another_reading_is_refused(name, steps, advi
 @pytest.mark.parametrize(
     ("name", "steps", "verdict"),
     [
-        ("mutex", [acquire("a"), acquire("a"), acquire("b")], "invalid"),
-        ("unique-ids", [(("generate", "a"), 1), (("generate", "a"), 1)], "invalid"),
         ("unique-ids", [(("generate", 1), 1), (("generate", None), 1)], "invalid"),
-        ("queue", [(("dequeue", "n1"), None), (("enqueue", 1), None), (("dequeue", "n2"), None)], "invalid"),
+        ("register", [*PAIRS, (("read", None), [1, 5])], "invalid"),
+        ("register", [*PAIRS, (("read", [1, 5]), [1, 5])], "invalid"),  # the recorder has copied the reply
+        ("register", [*ROWS, (("read", None), {"row": 1, "value": 5})], "invalid"),
+        ("register", [*ROWS, (("read", {"row": 1}), {"row": 2, "value": 6})], "valid"),
         ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], "valid"),
         ("log", appends(0, 1, 1), "invalid"),
         ("log", appends(0), "invalid"),
@@ -196,6 +199,90 @@ def test_a_history_that_is_valid_in_another_reading_is_refused(name, steps, advi
 def test_a_verdict_that_holds_in_each_reading_has_no_warning(name, steps, verdict):
     result = check(find(name), sequence(*steps))
     assert (result.verdict, result.warnings) == (verdict, ())
+
+
+@pytest.mark.parametrize(
+    ("name", "steps"),
+    [
+        ("mutex", [acquire("ann"), acquire("bob")]),
+        ("mutex", [acquire({"id": "ann"}), acquire({"id": "bob"})]),
+        ("fenced-lock", [acquire("ann", 1), (("release", 1), None), acquire("bob", 1)]),
+        ("unique-ids", [(("generate", "n1"), 1), (("generate", "n2"), 1)]),
+        ("queue", [(("dequeue", "n1"), None), (("enqueue", 1), None), (("dequeue", "n2"), None)]),
+        ("register", [*PAIRS, (("read", "n1"), [1, 5])]),
+    ],
+)
+def test_an_argument_that_no_update_has_is_a_hint_beside_the_violation(name, steps):
+    result = check(find(name), sequence(*steps))
+    assert result.verdict == "invalid"
+    assert "which was not read. If it names one of several objects" in result.warnings[0]
+
+
+@pytest.mark.parametrize("name", ["seq", "line_no", "attempt", "requests", "items_sent", "latency"])
+@pytest.mark.parametrize(("seen", "verdict"), [(None, "valid"), (1, "invalid")])
+def test_numbers_under_another_name_are_no_clock_but_dates_are(checked, name, seen, verdict):
+    def records(form):
+        return renamed(stamped(READ_FIRST[seen], 30, 40, 10, 20, form=form), "at", name)
+
+    assert checked(records(int), model="register")[0] == verdict
+    assert checked(records("202701{}".format), model="register")[0] == verdict
+    assert checked(records("2027-01-01T00:00:{}Z".format), model="register")[0] == "refused"
+
+
+@pytest.mark.parametrize("name", ["t", "ts", "@timestamp", "walltime", "createdAt", "mono_ns", "EPOCH-MS", "t0"])
+def test_numbers_under_the_name_of_a_time_are_a_clock(checked, name):
+    assert checked(renamed(stamped(READ_FIRST[None], 30, 40, 10, 20), "at", name), model="register")[0] == "refused"
+
+
+SUCCESSES = [200, 204.0, "201 Created", "accepted", {"status": 202}, {"ok": True, "node": "n1"}, {"job_id": "abc"}]
+
+
+@pytest.mark.parametrize("reply", SUCCESSES)
+@pytest.mark.parametrize(
+    ("name", "update", "query", "wrong"),
+    [
+        ("register", ("write", 200), ("read", None), None),
+        ("counter", ("add", 200), ("read", None), 0),
+        ("queue", ("enqueue", 200), ("dequeue", None), None),
+        ("map", ("put", ["k", 200]), ("get", "k"), None),
+    ],
+)
+def test_a_status_acknowledges_an_update(name, update, query, wrong, reply):
+    assert check(find(name), sequence((update, reply), (query, 200))).verdict == "valid"
+    assert check(find(name), sequence((update, reply), (query, wrong))).verdict == "invalid"
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        "409 Conflict",
+        {"status": 409},
+        {"status": "full", "id": 4},
+        {"ok": False, "id": 4},
+        {"ok": True, "applied": False},
+        {"status": 200, "error": "full"},
+        {"ok": True, "value": 2},
+        {"reason": "full"},
+    ],
+)
+def test_a_reply_that_may_deny_the_update_is_refused(reply):
+    with pytest.raises(HistoryError, match="which this model does not recognize"):
+        check(find("register"), sequence((("write", 1), reply), (("read", None), None)))
+
+
+def test_a_status_acknowledges_a_compare_and_set():
+    assert check(find("cas-register"), sequence((("cas", [None, 1]), 200), (("read", None), 1))).verdict == "valid"
+
+
+def test_new_values_that_pass_through_a_status_are_still_results():
+    steps = [(("add", 100), 100), (("add", 100), 200), (("add", 100), 200)]
+    with pytest.raises(HistoryError, match="not checked"):
+        check(find("counter"), sequence(*steps))
+
+
+def test_revisions_are_no_values_although_later_writes_have_them():
+    steps = [(("write", value), value + 1) for value in range(1, 9)]
+    assert check(find("register"), sequence(*steps, (("read", None), 8))).verdict == "valid"
 
 
 def test_a_reading_that_reaches_a_limit_confirms_nothing():

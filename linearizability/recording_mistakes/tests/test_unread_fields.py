@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from linearizability import HistoryError, Model, Verdict, check, formats, models
+from linearizability import Model, Verdict, check, formats, models
 from linearizability.command import Arguments, run
 from linearizability.online.follow import StopReason, follow
 from linearizability.report import write_report
@@ -113,11 +113,11 @@ def test_key_that_repeats_the_value_changes_nothing(checked, follow):
 
 
 @pytest.mark.parametrize("options", [{}, {"model": "register"}])
-@pytest.mark.parametrize("seen", [None, 1])
-def test_keys_that_may_be_request_ids_give_no_verdict_that_depends_on_them(checked, seen, options):
-    verdict, messages = checked(calls(("write", 1, 1, X), ("write", 1, 1, X), ("read", None, seen, Y)), **options)
-    assert verdict == "refused"
-    assert "--partition key" in messages
+@pytest.mark.parametrize(("seen", "verdict"), [(None, "valid"), (1, "invalid")])
+def test_a_key_names_an_object_although_no_read_shares_it_with_a_write(checked, seen, verdict, options):
+    actual, messages = checked(calls(("write", 1, 1, X), ("read", None, seen, Y)), **options)
+    assert actual == verdict
+    assert "no two calls have the same 'key'" in messages
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,6 @@ def test_keys_that_may_be_request_ids_give_no_verdict_that_depends_on_them(check
     [
         ("counter", calls(("add", 1, 1, X), ("add", 1, 1, Y), ("read", None, 2)), "valid"),
         ("map", calls(("put", ["a", 1], None, X), ("get", "a", None, Y)), "invalid"),
-        ("register", calls(("write", 1, 1, X), ("read", None, 2, Y)), "invalid"),
         ("", calls(("write", [1, 1], None, X), ("write", [2, 2], None, Y), ("read", [1, None], [1, 1], Y)), "valid"),
     ],
 )
@@ -163,7 +162,7 @@ def test_inconsistent_keys_are_refused(checked, changed):
     assert "'key'" in messages
 
 
-def test_own_model_gets_the_input_as_recorded_and_no_verdict_that_depends_on_the_keys(checked, tmp_path):
+def test_own_model_applies_to_each_key_unless_it_reads_them(checked, tmp_path):
     class Last(Model):
         def init(self):
             return None
@@ -173,12 +172,10 @@ def test_own_model_gets_the_input_as_recorded_and_no_verdict_that_depends_on_the
 
     checked(two_keys("old"))
     operations = formats.read(tmp_path / "history").operations
-    with pytest.raises(HistoryError, match="invalid if 'key' names an object and valid if not"):
-        check(Last(), operations)
-    assert "'key' was not read" in check(Last(), operations[:3]).warnings[0]
+    assert check(Last(), operations).verdict == "invalid"
 
     Last.reads_fields = ("key",)
-    assert not check(Last(), operations).warnings
+    assert check(Last(), operations).verdict == "valid"
 
 
 MISSED_WRITE = last_call_first(calls(("write", 1, 1), ("read", None, None)))
@@ -203,15 +200,20 @@ def test_a_clock_that_would_change_the_verdict_is_refused(checked, options):
 
 
 @pytest.mark.parametrize("options", [{}, {"model": "register"}, {"model": "register", "follow": True}])
-def test_request_ids_under_the_name_key_only_warn(checked, options):
-    records = calls(("write", 1, 1, X), ("write", 1, 1, X), *(("read", None, 1, {"key": n}) for n in range(9)))
-    assert checked([*records, END_OF_RUN], **options)[0] == "refused"
-
-    records[1]["type"] = "info"  # the second write is now a retry
-    assert checked([*records[:-2], END_OF_RUN], **options)[0] == "refused"
-    verdict, messages = checked([*records, END_OF_RUN], **options)
-    assert verdict == "valid"
+@pytest.mark.parametrize(("seen", "verdict"), [(1, "valid"), (2, "invalid")])
+def test_ten_keys_that_all_differ_identify_requests(checked, options, seen, verdict):
+    records = calls(("write", 1, 1, X), ("write", 1, 1, X), *(("read", None, seen, {"key": n}) for n in range(9)))
+    records[1]["type"] = "info"  # the second write is a retry
+    actual, messages = checked([*records, END_OF_RUN], **options)
+    assert actual == verdict
     assert "'key' was not read" in messages
+    assert checked([*records[:-2], END_OF_RUN], **options)[0] == "invalid"
+
+
+def test_keys_that_all_differ_give_no_violation_that_depends_on_them(checked):
+    verdict, messages = checked(calls(("write", 1, 1, X), *(("read", None, None, {"key": n}) for n in range(9))))
+    assert verdict == "refused"
+    assert "valid if 'key' names an object" in messages
 
 
 def test_clock_in_two_fields_is_found(checked):
@@ -237,10 +239,8 @@ def test_error_of_a_model_names_the_unread_fields(checked):
     assert "'expected' was not read" in messages
 
 
-def test_doubtful_keys_do_not_rule_out_a_candidate(checked):
-    verdict, messages = checked(calls(("acquire", None, None, X), ("acquire", None, None, Y)))
-    assert verdict == "refused"
-    assert "--model" not in messages
+def test_locks_with_other_keys_are_other_locks(checked):
+    assert checked(calls(("acquire", None, None, X), ("acquire", None, None, Y)))[0] == "valid"
 
 
 def test_clock_that_agrees_with_the_lines_only_warns(checked):

@@ -1,4 +1,4 @@
-"""Where several models or partitionings fit a history, a verdict is given only if they agree."""
+"""Where several models fit a history, a verdict is given only if they agree."""
 
 import json
 import random
@@ -24,17 +24,12 @@ def test_a_final_read_does_not_select_the_weakest_model(tmp_path, last):
     assert checked(path, "--model", "counter")["code"] == 1
 
 
-@pytest.mark.parametrize(
-    "calls",
-    [
-        [add(1), read("[]"), call("final-read", "nil", "[1]")],
-        [add(1), read("[1]"), call("read", outcome="info", final=True)],
-        [call("acquire", ":a"), call("acquire", ":b"), call("release", ":a")],
-        [call("enqueue", "[:a 1]"), call("enqueue", "[:b 2]"), call("dequeue", ":b", 2)],
-    ],
-)
-def test_candidates_that_disagree_give_no_verdict(tmp_path, calls):
-    assert ": valid" in checked(bare(tmp_path, calls))["error"]
+def test_candidates_that_disagree_give_no_verdict(tmp_path):
+    assert ": valid" in checked(bare(tmp_path, [add(1), read("[]"), call("final-read", "nil", "[1]")]))["error"]
+
+
+def test_no_candidate_passes_a_final_read_without_an_answer(tmp_path):
+    assert checked(bare(tmp_path, [add(1), read("[1]"), call("read", outcome="info", final=True)]))["code"] == 3
 
 
 def test_a_stale_last_read_that_is_not_marked_final_gives_no_verdict(tmp_path):
@@ -51,8 +46,6 @@ def test_a_stale_last_read_that_is_not_marked_final_gives_no_verdict(tmp_path):
         ([add(1), call("read", outcome="fail")], 3, "set"),
         ([call("enqueue", 1), call("dequeue", "nil", 2)], 1, "unordered-queue"),
         ([call("put", '["a" "1"]'), call("get", '"a"', '"1"')], 0, "kv"),
-        ([call("write", "[1 2]"), call("write", "[3 4]"), read("[3 4]")], 0, "register"),
-        ([call("write", "[1 2]"), call("write", "[1 3]"), call("write", "[3 4]"), read("[1 2]")], 1, "register"),
     ],
 )
 def test_candidates_that_agree_give_their_verdict(tmp_path, calls, code, model):
@@ -69,7 +62,9 @@ def test_candidates_that_agree_give_their_verdict(tmp_path, calls, code, model):
     ("calls", "model"),
     [
         ([call("put", "[:a 1]"), call("get", ":a", 1)], "map"),
+        ([call("get", '"a"', "nil"), call("put", '["a" "1"]')], "map"),
         ([call("acquire"), call("release")], "mutex"),
+        ([call("write", "[1 2]"), call("write", "[3 4]"), read("[3 4]")], "register"),
         ([call("cas", "[nil 1]"), call("cas", "[1 2]")], "cas-register"),
         ([call("write", "[1 2]"), call("cas", "[[1 2] [3 4]]"), read("[3 4]")], "cas-register"),
     ],
@@ -84,7 +79,7 @@ def test_a_correct_store_is_not_blamed_as_one_register(tmp_path, shape):
     writes = [call("write", shape % ('"a"', 1)), call("write", shape % ('"b"', 2))]
     asked = shape % ('"a"', "nil")
     entry = shape % ('"a"', 1)
-    for request, reply in [(asked, entry), (asked, 1), ('"a"', entry), ('"a"', 1), ("nil", entry), (entry, entry)]:
+    for request, reply in [(asked, entry), (asked, 1), ('"a"', entry), ('"a"', 1)]:
         path = bare(tmp_path, [*writes, call("read", request, reply)])
         assert checked(path)["code"] in (0, 2), (request, reply)
         assert "to check each key separately" in checked(path, "--model", "register")["text"].lower(), (request, reply)
@@ -103,7 +98,7 @@ def test_the_first_element_of_a_set_is_not_taken_for_its_key(tmp_path):
 
 def test_a_read_of_another_keys_value_is_not_valid_as_one_register(tmp_path):
     calls = [call("write", "[:a 1]"), call("write", "[:b 2]"), call("read", ":a", "[:b 2]")]
-    assert "one register for each key: invalid" in checked(bare(tmp_path, calls))["error"]
+    assert "valid as recorded, but invalid if each request has a key" in checked(bare(tmp_path, calls))["error"]
 
 
 @pytest.mark.parametrize(
@@ -111,7 +106,7 @@ def test_a_read_of_another_keys_value_is_not_valid_as_one_register(tmp_path):
     [
         ("key", "write", "read", {"model": "register", "partition": "key"}),
         ("key", "put", "get", {"model": "map"}),
-        ("k", "write", "read", None),
+        ("k", "write", "read", {"model": "register"}),
     ],
 )
 def test_a_key_beside_the_value_is_used_or_offered(tmp_path, field, update, query, chosen):
@@ -124,8 +119,8 @@ def test_a_key_beside_the_value_is_used_or_offered(tmp_path, field, update, quer
     path.write_text("".join(json.dumps(record) + "\n" for record in records))
 
     result = checked(path)
-    assert result.get("chosen") == chosen
-    assert result["code"] == 0 or "--partition k: valid" in result["error"]
+    assert result["chosen"] == chosen
+    assert result["code"] == 0 or "give it with --partition" in result["warnings"][0]
 
 
 @pytest.mark.parametrize(

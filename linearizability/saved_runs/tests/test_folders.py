@@ -1,11 +1,15 @@
 """Tests that a run is found and read however it was saved."""
 
+import errno
 import gzip
 import json
+import os
 import shlex
+from pathlib import Path
 
 import pytest
 
+from linearizability.saved_runs.folders import locate
 from linearizability.saved_runs.tests.stores import (
     CRASHED,
     ECHOES,
@@ -343,3 +347,25 @@ def test_model_file_in_another_checkout_gets_the_options_of_the_run(tmp_path):
     (tmp_path / "mine.py").write_text("from linearizability.models.register import Register as Mine")
     folder = telegraft_run(tmp_path, "--model checks/mine.py:Mine --partition name --initial 5")
     assert checked(folder, "--model", f"{tmp_path}/mine.py:Mine")["code"] == 0
+
+
+def test_a_run_that_may_not_be_read_is_not_passed_over_for_an_older_one(tmp_path, monkeypatch):
+    older, newer = (tmp_path / "test" / f"2027010{day}T120000Z" for day in (1, 2))
+    for folder in (older, newer):
+        folder.mkdir(parents=True)
+        (folder / "history.edn").touch()
+    stat = os.stat
+
+    def deny(folder):  # a mode would not stop root
+        def guarded(path, **options):
+            if Path(path).parent == folder:
+                raise PermissionError(errno.EACCES, "Permission denied", str(path))
+            return stat(path, **options)
+
+        monkeypatch.setattr(os, "stat", guarded)
+
+    deny(older)
+    assert locate(tmp_path).folder == newer
+    deny(newer)
+    with pytest.raises(PermissionError, match=newer.name):
+        locate(tmp_path)

@@ -165,7 +165,22 @@ def test_subscriptions_allow_jumps_only_between_polls():
         [*THREE_SENDS, assign(1, "k"), by(1, poll(A, B)), by(1, ([["poll"]], [["poll"]]))],  # no result is recorded
     ],
 )
-def test_last_messages_without_a_final_poll_are_counted_in_a_warning(calls):
+def test_last_messages_that_later_polls_do_not_show_give_unknown(calls):
+    result = checked(*calls)
+    assert result.verdict is Verdict.UNKNOWN
+    assert "nobody polled 1 of 3 acknowledged messages, which may be lost or late" in result.reason
+
+
+@pytest.mark.parametrize(
+    "calls",
+    [
+        [assign(1, "k"), *THREE_SENDS[:2], by(1, poll(A, B)), THREE_SENDS[2]],
+        [assign(1, "k"), *THREE_SENDS[:2], by(1, poll(A, B)), THREE_SENDS[2], assign(1, "other"), by(1, poll())],
+        [assign(1, "k"), *THREE_SENDS[:2], by(1, poll(A, B)), THREE_SENDS[2], by(2, poll())],  # it has no keys
+        [assign(1, "k"), *THREE_SENDS[:2], by(1, poll(A, B)), THREE_SENDS[2], by(1, ([["poll"]], [["poll"]]))],
+    ],
+)
+def test_last_messages_that_nobody_asked_for_are_counted_in_a_warning(calls):
     result = checked(*calls)
     assert result.verdict is Verdict.VALID
     assert result.warnings[0].startswith("nobody polled 1 of 3 acknowledged messages")

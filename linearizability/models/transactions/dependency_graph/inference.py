@@ -137,6 +137,10 @@ class Inference(ABC):
         op = self.operations[earlier]
         return op.outcome is OK and op.known_order is Order.REAL_TIME and op.precedes(self.operations[later])
 
+    def unseen_writes(self) -> Iterator[MissingWrite]:
+        """Yield the writes that nothing can overwrite, and that all reads after the last one to their key lack."""
+        return iter(())
+
     def examine_final_reads(self) -> None:
         """Report the acknowledged writes that a read which is marked as final lacks."""
         final = {number for number, op in enumerate(self.operations) if op.is_final}

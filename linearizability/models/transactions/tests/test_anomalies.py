@@ -65,7 +65,7 @@ def test_a_stale_read_needs_the_order_that_shows_it() -> None:
         result = checked("x+1 | x=", order=order)
         assert (result.examples[-1].anomaly, result.weakest_violated) == (anomaly, weakest)
         assert result.examples[-1].cycle[0] == (0, 1, order, sentence)
-        assert checked("x+1 | x=", passes, order).verdict is Verdict.VALID
+        assert checked("x+1 | x= | x=1", passes, order).verdict is Verdict.VALID
 
 
 def test_equal_instants_are_concurrent() -> None:
@@ -227,8 +227,28 @@ def test_read_uncommitted_allows_a_read_of_what_was_then_rolled_back(text: str, 
 def test_lost_appends_are_mentioned_where_the_level_allows_them(text: str, level: str) -> None:
     order = "" if text.endswith("13") and level.startswith("strong") else "realtime"
     result = checked(text, level, order)
-    assert result.verdict is Verdict.VALID
-    assert ["lack 2 of the acknowledged appends" in warning for warning in result.warnings] == [True] * bool(order)
+    if order and text.endswith("13"):  # no read shows them
+        assert result.verdict is Verdict.UNKNOWN
+        assert "2 of the acknowledged appends may be lost" in result.reason
+    else:
+        assert result.verdict is Verdict.VALID
+        assert ["lack 2 of the acknowledged appends" in warning for warning in result.warnings] == [True] * bool(order)
+
+
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [
+        ("x+1 | x=1 | x+2", "valid"),  # nobody reads afterwards
+        ("x+1 | x= | x+2", "valid"),
+        ("x+1 | x=1 | x+2 | y=", "valid"),
+        ("x+1 | x=1 | x+2 | x=1", "unknown"),
+        ("x+1 | x+2 | x=2", "unknown"),  # the last append shows, but an earlier one does not
+        ("x+1 | y+2 | x=1 | y= | y+3 | x=1", "valid"),
+        ("x+1 | y+2 | y= | x+3 | x=13", "unknown"),  # each key has its own last append
+    ],
+)
+def test_appends_that_all_later_reads_lack_give_unknown(text: str, verdict: str) -> None:
+    assert checked(text, SER, "realtime").verdict == verdict
 
 
 def test_an_append_that_is_concurrent_or_doubtful_is_not_lost() -> None:

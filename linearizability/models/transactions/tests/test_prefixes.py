@@ -40,9 +40,20 @@ def in_processes(text: str, processes: str) -> list[Operation]:
     return [replace(op, process=process) for op, process in zip(history(text, "realtime"), processes, strict=True)]
 
 
+LAST_READS_LACK_AN_APPEND = {
+    "own write missed",
+    "own write missed after other transactions",
+    "own overwrite missed",
+    "own update of another's write missed",
+    "own write missed after a failed one",
+    "another's write missed",
+}
+
+
 @pytest.mark.parametrize("model", ["list-append", "multi-register"])
-@pytest.mark.parametrize(("text", "processes", "weakest"), CASES.values(), ids=CASES)
-def test_a_history_violates_exactly_the_levels_that_imply_its_weakest(model, text, processes, weakest) -> None:
+@pytest.mark.parametrize("case", CASES)
+def test_a_history_violates_exactly_the_levels_that_imply_its_weakest(model, case) -> None:
+    text, processes, weakest = CASES[case]
     operations = in_processes(text, processes)
     if model == "multi-register":
         operations = as_registers(operations)
@@ -51,9 +62,12 @@ def test_a_history_violates_exactly_the_levels_that_imply_its_weakest(model, tex
     assert set(NAMES) - satisfied_levels(operations) == violated
     for name in NAMES:
         result = check(find(model, level=name), operations)
-        assert result.verdict is (Verdict.INVALID if name in violated else Verdict.VALID), name
         if name in violated:
-            assert result.weakest_violated == weakest
+            assert (result.verdict, result.weakest_violated) == (Verdict.INVALID, weakest), name
+        elif model == "list-append" and case in LAST_READS_LACK_AN_APPEND:
+            assert "of the acknowledged appends may be lost" in result.reason, name
+        else:
+            assert result.verdict is Verdict.VALID, name
 
 
 def test_a_missed_own_write_that_only_real_time_orders_needs_the_strong_form() -> None:
