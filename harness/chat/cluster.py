@@ -19,9 +19,9 @@ import tomli_w
 import trio
 
 from telegraft.harness.cluster.fault_interface import NodeFailed
-from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.links import CLIENTS, Links
 from telegraft.harness.cluster.network.ports import free_ports
-from telegraft.harness.cluster.network.proxy import Address
+from telegraft.harness.cluster.network.proxy import Address, Link
 from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
 from telegraft.impl.cli.node.init import format_node
 from telegraft.impl.runtime.config import load_config
@@ -34,6 +34,9 @@ SEGMENT_BYTES = 16 * 1024
 
 ENTRIES_SUFFIX = ".entries"
 """Of the file beside a node's config file to which it copies the entries that it applies."""
+
+GUEST_PORT = "guests"
+"""Names the second route from clients to a node, for those whose requests a run does not record."""
 
 
 @dataclass(eq=False)
@@ -128,6 +131,14 @@ class Cluster(SupervisedCluster[Node]):
         if not self.links.client:
             return {node: self.direct_url(node) for node in self.nodes}
         return {node: url(address, self.tls) for node, address in self.links.client_address.items()}
+
+    @property
+    def guest_links(self) -> dict[int, Link]:
+        """The proxy through which guests reach each node. Faults between clients and nodes affect it too."""
+        return {node: link for (_, node, port), link in self.links.routes.items() if port == GUEST_PORT}
+
+    def guest_url(self, node_id: int) -> str:
+        return url(self.links.addresses[CLIENTS, node_id, GUEST_PORT], self.tls)
 
     def direct_url(self, node_id: int) -> str:
         """Return a node's own URL, bypassing its proxy."""

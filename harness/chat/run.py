@@ -237,6 +237,7 @@ class ChatRun(Run[Cluster]):
             options=self.node_options,
             secured=params.secured,
             out_of_process_node=params.nodes if has_child else 0,
+            has_guests=True,
             **self.cluster_options,
         )
         if distance := params.distance:  # not scaled like the ticks, because the side checks have fixed timeouts
@@ -277,6 +278,11 @@ class ChatRun(Run[Cluster]):
     async def clients(self, cluster: Cluster, params: Params) -> AsyncIterator[Clients]:
         users = self.users
         self.recording = Recording(self.folder.path, self.recorder)
+        for link in cluster.guest_links.values():
+            link.on_connection = self.recording.note_guest_connection
+            if link.counts.connections_accepted:  # while the nodes were starting
+                self.recording.note_guest_connection()
+
         async with self._recorded_service(cluster, self.recording) as service:
             data_dirs = [node.data_dir for node in cluster.nodes.values()]
             claim = await claim_secret(data_dirs) if self.params.secured else ""
@@ -340,13 +346,15 @@ class ChatRun(Run[Cluster]):
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
         """Make the web UI and a live fault list available, and yield the URL; "" with TLS or without proxies."""
-        if self.params.secured or not cluster.links.client:
+        if self.params.secured or not cluster.guest_links:
             yield ""
             return
         assert self.observer is not None
-        cluster.links.intercept_clients(self._intercept)
         redirect = RedirectServer(cluster, self.observer)
-        redirect.interceptor = self._intercept
+        for link in (redirect, *cluster.guest_links.values()):
+            link.interceptor = self.fault_feed.answer_to
+        if self.recording is not None:
+            redirect.on_connection = self.recording.note_guest_connection
         host, port = await redirect.open()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(redirect.serve)
@@ -355,11 +363,6 @@ class ChatRun(Run[Cluster]):
             yield url
             self.fault_feed.note_unscheduled("all nodes are stopped, because the run is over", lasts=True)
             nursery.cancel_scope.cancel()
-
-    def _intercept(self, chunk: bytes) -> bytes | None:
-        if self.recording is not None:
-            self.recording.watch_for_guests(chunk)
-        return self.fault_feed.answer_to(chunk)
 
     @asynccontextmanager
     async def _open_to_guests(self, recording: Recording, cluster: Cluster) -> AsyncIterator[None]:

@@ -21,7 +21,16 @@ from urllib.parse import quote
 import httpx2
 import trio
 
-from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, format_address, node_command, prepare_node
+from telegraft.harness.chat.cluster import (
+    GUEST_PORT,
+    SEGMENT_BYTES,
+    Cluster,
+    Node,
+    format_address,
+    node_command,
+    prepare_node,
+)
+from telegraft.harness.cluster.network.links import CLIENTS, Links
 from telegraft.harness.run.system_cluster import prepare as prepare_system
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, System
@@ -271,13 +280,28 @@ async def prepare(
     options: Mapping[str, Any] | None = None,
     secured: bool = False,
     out_of_process_node: int = 0,
+    has_guests: bool = False,
     **instruments: Any,
 ) -> Cluster:
     """Create a Telegraft cluster with dedicated proxies, without starting it.
 
-    See ``NodeSettings`` for the arguments; ``instruments`` are passed to
+    With ``has_guests``, each node gets a second proxy for clients, and advertises only that one. So a web UI or a
+    terminal that learns the nodes from each other stays at the guests' addresses. Other clients get ``client_urls``.
+
+    See ``NodeSettings`` for the other arguments; ``instruments`` are passed to
     ``telegraft.harness.run.system_cluster.prepare``."""
+    options = dict(options or {})
+    guests = Links({(CLIENTS, node, GUEST_PORT): (HOST, 0) for node in range(1, nodes + 1) if has_guests})
+    await guests.open()
+    if has_guests:
+        scheme = "https" if secured else "http"
+        options["peer_urls"] = {str(j): f"{scheme}://{format_address(at)}" for j, at in guests.client_address.items()}
+
     system = Chat()
-    system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node, folder_per_node=False)
+    system.settings = NodeSettings(name, bug, options, secured, out_of_process_node, folder_per_node=False)
     cluster = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)
+    for node, link in guests.client.items():
+        link.target = cluster.links.client[node].target
+    cluster.links.routes |= guests.routes
+    cluster.links.addresses |= guests.addresses
     return Cluster(cast("dict[int, Node]", cluster.nodes), cluster.links, system.tls)

@@ -101,7 +101,7 @@ async def restart_for_guests(nodes: Path, echo: Callable[[str], None], open_s: f
 
 
 def _without_proxies(folder: Path) -> Cluster:
-    """Return the run's nodes, reconfigured without proxies. Each takes over its proxy's client port if it is free, so
+    """Return the run's nodes, reconfigured without proxies. Each takes over its port for guests if that is free, so
     that open browser tabs keep working."""
     configs = {int(path.stem): tomllib.loads(path.read_text()) for path in folder.glob("[0-9]*.toml")}
     for config in configs.values():

@@ -1,6 +1,6 @@
 """Lets people watch a run in the web UI: a stable address for the cluster, and a live list of the faults.
 
-The web UI asks its node for ``faults.json``. During a run the proxies answer in place of the nodes
+The web UI asks its node for ``faults.json``. During a run the guests' proxies answer in place of the nodes
 (``Link.interceptor``). TLS runs do not display faults, because the proxies cannot decrypt traffic.
 """
 
@@ -93,7 +93,7 @@ class RedirectServer(Link):
             if not first.startswith(PAGE):
                 await super().handle_connection(PrefixedStream(near, first))
                 return
-            url = self._cluster.client_urls()[await self._reachable()]
+            url = self._cluster.guest_url(await self._reachable())
             await near.send_all(REDIRECT % url.encode("ascii"))
         await trio.aclose_forcefully(near)
 
@@ -112,5 +112,5 @@ class RedirectServer(Link):
     def _is_reachable(self, node: int) -> bool:
         if not self._observer.views[node].responsive or self._cluster.nodes[node].state != "up":
             return False
-        link = self._cluster.links.client[node]
+        link = self._cluster.guest_links[node]
         return all(valve.is_open for valve in link.valves.values())

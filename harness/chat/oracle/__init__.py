@@ -21,7 +21,7 @@ is invalid.
 A history does not record everything on which a reply depends: the release, the clients outside it after
 ``OPEN_DIRECTORY``, and whether a stored response has expired after a day. So a state has the oldest rules that can
 still be in force, which only rise, as in a rolling upgrade. Today's rules are tried first, and ``excuses`` names each
-reply that needs older ones or another assumption.
+reply that needs older ones or another assumption. Such a history is unknown.
 
 An example
 ----------

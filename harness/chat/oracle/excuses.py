@@ -1,7 +1,7 @@
 """Names the replies of a valid history that are right only given something that the history does not record.
 
-Only the replay of the run's log can confirm such a reply, so without that the verdict on the file is unknown. The reply
-is a violation if the history rules its excuse out:
+Only the replay of the run's log can confirm such a reply, so without that the verdict is unknown. The reply is a
+violation if the history rules its excuse out:
 
 * A user count must not be below the history's own count, differ in a retry, or come before the directory opens.
 * ``registration-closed`` must not come before the directory opens.
@@ -16,13 +16,17 @@ newer at any point, as in a rolling upgrade, but never older.
 
 from __future__ import annotations
 
+import json
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from linearizability._reasons import sentences
+from linearizability.history import History
 from linearizability.limits import ticking
+from linearizability.saved_runs.run_format import format_of
 from linearizability.verdict import Result, Verdict, no_verdict_reason, with_progress
 from telegraft.harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_rejected, is_reuse
 from telegraft.harness.chat.oracle.evidence import Evidence, reports_user_count
@@ -62,6 +66,15 @@ def unless_excused(result: Result) -> Result:
     reason = no_verdict_reason(sentences(fault, f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of its run"))
     unknown = Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=reason)
     return with_progress(replace(unknown, warnings=result.warnings))
+
+
+def is_from_release_without_log(history: History) -> bool:
+    """Given a history that announces no log, return whether it is in the folder of a run of an early release."""
+    try:
+        params = json.loads(Path(history.source).resolve().with_name("params.json").read_bytes())
+        return isinstance(params, dict) and "telegraft" in params and format_of(params) == 1
+    except OSError, ValueError:
+        return False
 
 
 def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:

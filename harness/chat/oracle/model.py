@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from copy import copy
+from dataclasses import replace
 from typing import Any
 
-from linearizability import Model, Operation, Result
+from linearizability import Model, Operation, Result, Verdict, check
 from linearizability.fast_check import FastResult
 from linearizability.history import History, validated
 from linearizability.limits import Exhausted, gc_paused, ticking
@@ -22,7 +24,7 @@ from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES, l
 from telegraft.harness.chat.oracle.conflicts import conflicts_of
 from telegraft.harness.chat.oracle.decision import decide, possible_rules
 from telegraft.harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
-from telegraft.harness.chat.oracle.excuses import ExcuseWarning
+from telegraft.harness.chat.oracle.excuses import ExcuseWarning, is_from_release_without_log, unless_excused
 from telegraft.harness.chat.oracle.explanation import explain_reply
 from telegraft.harness.chat.oracle.history_records import Decoder
 from telegraft.harness.chat.oracle.proposer import propose, revise
@@ -35,9 +37,11 @@ from telegraft.harness.chat.replay.run_files import RECORDING_MARK
 
 @built_in
 class ChatModel(Model[State]):
-    """The checker's model of ``telegraft.spec.chat``."""
+    """The checker's model of ``telegraft.spec.chat``. A history that needs one of the ``excuses`` is unknown."""
 
     name = "chat"
+
+    accepts_excuses = False
 
     replay_allowance_s = 0.002
     """The least default deadline of ``telegraft check``, per call. It is about three times what a run takes."""
@@ -56,7 +60,10 @@ class ChatModel(Model[State]):
     @gc_paused()
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Replay the order that the ids propose. If that fails, search from the end of its forced prefix."""
-        return decide(operations, tick)
+        decided = decide(operations, tick)
+        if decided.warnings and not self.accepts_excuses:
+            raise Exhausted(f"{'; '.join(decided.warnings)}, which only the log of its run can confirm,")
+        return decided
 
     def _warnings_if_valid(self, operations: Sequence[Operation], tick: Callable[[], None]) -> tuple[str, ...]:
         """Name the excused replies after a check without ``fast_whole``, whose order may use old rules needlessly."""
@@ -66,13 +73,20 @@ class ChatModel(Model[State]):
             return (ExcuseWarning(f"excused replies, if any, are not named: {exhausted}"),)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
-        """If the history's run also stored its requests and its log, check those too."""
+        """If the history's run also stored its requests and its log, check those too. They can confirm an excuse."""
+        model = copy(self)
+        model.accepts_excuses = True
+        remaining_s = None if deadline_s is None else deadline_s - result.seconds
+        if result.verdict is Verdict.UNKNOWN and (remaining_s is None or remaining_s > 0):
+            excused = check(model, [*history.operations, *history.failed], deadline_s=remaining_s)
+            result = replace(excused, seconds=result.seconds + excused.seconds)
+
         mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
         if not isinstance(mark, dict):
-            return result  # a simulation or an early release, which has no log that could confirm an excuse
+            return result if self.accepts_excuses or is_from_release_without_log(history) else unless_excused(result)
         from telegraft.harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
 
-        return check_run(self, history, mark.get("run"), result, deadline_s)
+        return check_run(model, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         by_log = _length_claims(Evidence(operations, lambda: None))
@@ -116,6 +130,13 @@ class ChatModel(Model[State]):
     def classify(self, core: Sequence[Operation]) -> str | None:
         anomaly = _anomaly_around(core)
         return anomaly.name if anomaly else "unexplained"
+
+
+@built_in
+class ExcusingChatModel(ChatModel):
+    """For the simulator, which checks every reply against the log by itself."""
+
+    accepts_excuses = True
 
 
 def _anomaly_around(core: Sequence[Operation]) -> Anomaly | None:

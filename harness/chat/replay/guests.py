@@ -1,17 +1,21 @@
 """Separates the part of a history that guests cannot have influenced.
 
+Guests are clients whose requests are not recorded. They have addresses of their own, and the history notes the first
+connection to one of those. A development cluster trusts the ``Telegraft-User`` header, so a guest can act as any user.
+
 The history lacks the writes of guests, so a search for its order would blame their effects on the cluster. Only the log
 shows those writes. A run therefore ends its history with their ``Influence``, for the case that it is checked alone.
 
-The search covers the whole history up to the first write of a guest. After that it leaves out the calls about a chat
+The search covers the whole history up to the arrival of a guest. After that it leaves out the calls about a chat
 that guests changed, and its entry in chat lists; the users whom they registered or acted as, in lookups; the calls
 about a name that they took; and the calls by and about a user whose account they closed, with that user's chats.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgspec
@@ -22,12 +26,43 @@ from linearizability.log.diagnosis import prefix_through
 from linearizability.shared_output.formatting import plural
 from telegraft.harness.chat.oracle.commands import REUSED
 from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY
-from telegraft.harness.chat.replay.run_files import INFLUENCE_MARK
+from telegraft.harness.chat.replay.run_files import CONNECTION_MARK, GUESTS_MARK, INFLUENCE_MARK
 from telegraft.harness.chat.replay.specified_log import TRANSACTION_ON_CHAT, CommittedWrite, States
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types as account
 
 _ON_SEVERAL_CHATS = account.CloseAccount | account.ForgetTexts | account.RegisterByLink
+
+ANYONE = "anyone"
+
+
+@dataclass
+class Arrivals:
+    """When the first guest arrived, in the time of the history, and as which of the run's ``users`` guests may act."""
+
+    since_ns: float = math.inf
+    users: set[str] = field(default_factory=set)  # ids, or ``ANYONE``
+
+    @classmethod
+    def of(cls, history: History) -> Arrivals:
+        arrivals = cls()
+        for mark in history.observations:
+            if mark.f == CONNECTION_MARK:
+                arrivals.add(mark.time, ANYONE)
+            elif mark.f == GUESTS_MARK:  # up to 0.11.0, these name each user as whom a guest wrote
+                arrivals.add(mark.time, str(mark.value.get("user", "")) if isinstance(mark.value, dict) else "")
+        return arrivals
+
+    def add(self, time_ns: float, user: str) -> None:
+        self.since_ns = min(self.since_ns, time_ns)
+        self.users.add(user)
+
+    @property
+    def has_guests(self) -> bool:
+        return self.since_ns < math.inf
+
+    def may_act_as(self, user_id: int) -> bool:
+        return str(user_id) in self.users or ANYONE in self.users
 
 
 class Influence(msgspec.Struct):

@@ -40,8 +40,7 @@ from telegraft.harness.chat.replay import api_model
 from telegraft.harness.chat.replay.api_model import Json, Question, matches
 from telegraft.harness.chat.replay.coverage import Coverage
 from telegraft.harness.chat.replay.differences import name_of, outcome_of
-from telegraft.harness.chat.replay.guest_arrivals import Arrivals
-from telegraft.harness.chat.replay.guests import Influence, influence_of
+from telegraft.harness.chat.replay.guests import Arrivals, Influence, influence_of
 from telegraft.harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
 from telegraft.harness.chat.replay.log_file import EntryRecord, commands_of
 from telegraft.harness.chat.replay.request_file import RequestRecord
@@ -220,7 +219,7 @@ class OrderCheck:
             first_ns = min((part.record.begin_ns for part in askers), default=-math.inf)
             if self._may_be_by_guest(write):
                 first_ns = min(first_ns, self._guests.since_ns)  # a guest may have sent the same command earlier
-                if not askers or self._guests.has_named(getattr(write.command, "actor", 0)):
+                if not askers or self._guests.may_act_as(getattr(write.command, "actor", 0)):
                     self._ledger.allow_any_password(write)
                 if not askers:
                     self._add_guest_write(write)
@@ -442,10 +441,14 @@ class OrderCheck:
             return write.session_id not in self._recorded_sessions
         if not hasattr(command, "actor"):  # a registration or a login
             return True
-        return command.actor not in self._recorded_users or self._guests.has_named(command.actor)
+        return command.actor not in self._recorded_users or self._guests.may_act_as(command.actor)
 
     def _is_open_to_guests(self, write: CommittedWrite) -> bool:
         """Return whether a guest had the credentials for a write, and can have arrived before it."""
+        # A write that follows a recorded request for it, and has its transaction id, comes from that request.
+        askers = self._askers[write.position]
+        if any(part.has_txn_id and self._precedes(part.record.begin_ns, write) for part in askers):
+            return False
         return self._may_be_by_guest(write) and self._precedes(self._guests.since_ns, write)
 
     def _add_guest_write(self, write: CommittedWrite) -> None:

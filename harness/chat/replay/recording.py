@@ -10,12 +10,12 @@ import httpx2
 import msgspec
 
 from telegraft.harness.chat.cluster import ENTRIES_SUFFIX
-from telegraft.harness.chat.replay.guest_arrivals import ANYONE, Arrivals, guest_writers
-from telegraft.harness.chat.replay.guests import Influence
+from telegraft.harness.chat.replay.guests import ANYONE, Arrivals, Influence
 from telegraft.harness.chat.replay.log_file import merge_copies
 from telegraft.harness.chat.replay.request_file import RecordingTransport
 from telegraft.harness.chat.replay.run_check import find_influence
 from telegraft.harness.chat.replay.run_files import (
+    CONNECTION_MARK,
     GUESTS_MARK,
     INFLUENCE_MARK,
     LOG_FILE,
@@ -24,9 +24,6 @@ from telegraft.harness.chat.replay.run_files import (
     RecordWriter,
 )
 from telegraft.harness.workloads.recorder import Recorder
-
-MAX_NAMED_USERS = 200
-"""If guests name more users, the history says that they may have named anyone."""
 
 
 class Recording:
@@ -39,7 +36,7 @@ class Recording:
         self._requests = RecordWriter(folder / REQUESTS_FILE, self._run_id)
         self._guests = Arrivals()
         self.has_seen_guests = False
-        """Whether a proxy has seen a guest's write."""
+        """Whether anyone has connected to an address for guests."""
         self.unread_chats: Collection[int] = ()
         """The chats that no recorded client reads."""
         recorder.observe(RECORDING_MARK, {"run": self._run_id})
@@ -50,20 +47,15 @@ class Recording:
 
     def admit_guests(self) -> None:
         """Note that clients whose requests are not recorded may write from now on, as users of their own."""
-        if not self._guests.has_guests:
-            self._guests.since_ns = self._recorder.now_ns()
-            self._recorder.observe(GUESTS_MARK, {})
+        self._guests.add(self._recorder.now_ns(), "")
+        self._recorder.observe(GUESTS_MARK, {})
 
-    def watch_for_guests(self, chunk: bytes) -> None:
-        """Admit guests if these bytes, on their way to a node, begin a write that is not recorded."""
-        named = self._guests.users
-        for writer in guest_writers(chunk):
+    def note_guest_connection(self) -> None:
+        """Note that a guest has connected, who may write as any user from now on."""
+        if not self.has_seen_guests:
             self.has_seen_guests = True
-            self.admit_guests()
-            if writer and writer not in named and ANYONE not in named:
-                user = writer if len(named) < MAX_NAMED_USERS else ANYONE
-                named.add(user)
-                self._recorder.observe(GUESTS_MARK, {"user": user})
+            self._guests.add(self._recorder.now_ns(), ANYONE)
+            self._recorder.observe(CONNECTION_MARK, {})
 
     def finish(self) -> None:
         self._requests.close()

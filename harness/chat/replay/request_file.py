@@ -13,9 +13,6 @@ from telegraft.harness.chat.replay.run_files import PUSH_SECRETS, concealed, pac
 from telegraft.impl.client.attempts.outcomes import NOTHING_SENT
 from telegraft.impl.http.header_formats import TXN_HEADER, USER_HEADER, read_token, token_of
 
-USER_AGENT = "telegraft-harness"
-"""Distinguishes recorded requests from those of guests."""
-
 STORED_HEADERS = (USER_HEADER, TXN_HEADER, "Range")
 
 SECRET_KEYS = ("password", "old", "new", "code", "claim", "token", "secret", "join_secret", *PUSH_SECRETS)
@@ -59,7 +56,6 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Send a request and return its response. Requests that the specification covers are always recorded."""
-        request.headers["User-Agent"] = USER_AGENT
         operation, path = find_operation(request.method, request.url.path)
         if operation is None or not (is_specified(operation.endpoint) or operation.admin_only):
             return await self._inner.handle_async_request(request)

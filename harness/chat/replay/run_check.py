@@ -20,8 +20,8 @@ from linearizability.shared_output.formatting import plural
 from linearizability.verdict import no_verdict_reason, reason_of
 from telegraft.harness.chat.oracle.excuses import ExcuseWarning, unless_excused
 from telegraft.harness.chat.replay.coverage import accepted_counts
-from telegraft.harness.chat.replay.guest_arrivals import Arrivals
 from telegraft.harness.chat.replay.guests import (
+    Arrivals,
     Influence,
     before,
     recorded_influence,
@@ -40,7 +40,7 @@ ALONE = (
 
 UNKNOWN_INFLUENCE = no_verdict_reason(
     sentences(
-        "guests wrote during the run, and the history does not say what they changed",
+        "guests connected during the run, and the history does not say what they changed",
         f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of the finished run",
     )
 )
@@ -63,9 +63,12 @@ def check_run(
 
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
-        result = unless_excused(searched)
-        if guests.has_guests:  # they are the clients outside the history that its excuses assume
-            result = searches.violation_before(guests) or searches.without(recorded_influence(history))
+        result = searched
+        influence = recorded_influence(history)
+        if guests.has_guests:
+            result = searches.violation_before(guests) or searches.without(influence)
+        if influence in (None, Influence()):  # else the log has shown the outside clients that the excuses assume
+            result = unless_excused(result)
         return replace(result, warnings=(*result.warnings, ALONE))
 
     if violation := searches.violation_before(guests):
@@ -113,7 +116,7 @@ class _Searches:
     deadline_s: float | None
 
     def violation_before(self, guests: Arrivals) -> Result | None:
-        """Return the violation that the history had before the first guest wrote, if any."""
+        """Return the violation that the history had before the first guest arrived, if any."""
         if self.whole.verdict is not Verdict.INVALID:
             return None
         if not guests.has_guests:

@@ -26,10 +26,11 @@ REQUESTS_FILE = "requests.jsonl"
 LOG_FILE = "committed-log.jsonl"
 
 RECORDING_MARK = "recording"
+CONNECTION_MARK = "guest-connection"
 GUESTS_MARK = "guests"
 INFLUENCE_MARK = "changed-by-guests"
-"""Observations in a history: the run has these files, a client whose requests are not recorded begins to write, and
-what all such clients have changed."""
+"""Observations in a history: the run has these files, someone has connected to an address for guests, an unrecorded
+client begins to write as users of its own, and what all unrecorded clients have changed."""
 
 VERSION = 4
 

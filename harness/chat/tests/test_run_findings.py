@@ -216,8 +216,7 @@ def test_a_state_machine_whose_replicas_differ_is_invalid(digest, exit_code, nam
 def idle_cluster():
     """Return a cluster for final checks that are replaced. Its URL is never called."""
     urls = {1: "http://127.0.0.1:1"}
-    links = SimpleNamespace(client={})
-    return SimpleNamespace(nodes={1: Mock()}, serving={1}, links=links, tls=None, client_urls=lambda: urls)
+    return SimpleNamespace(nodes={1: Mock()}, serving={1}, guest_links={}, tls=None, client_urls=lambda: urls)
 
 
 @pytest.mark.parametrize(

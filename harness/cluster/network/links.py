@@ -51,8 +51,9 @@ class Links:
 
     @property
     def client_address(self) -> dict[int, Address]:
-        """The address at which clients reach each node."""
-        return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
+        """The address at which clients reach the first port of each node."""
+        first = self.client.values()
+        return {route[1]: address for route, address in self.addresses.items() if self.routes[route] in first}
 
     def _to_ports(self, ports: Collection[str]) -> list[tuple[tuple[int, int], Link]]:
         """Return the links to these ports (empty: to all), each with its source and target."""

@@ -188,6 +188,7 @@ class Link:
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self.taps: dict[Direction, Tap] = {}  # each sees the data that passes in its direction
+        self.on_connection: Callable[[], None] = lambda: None  # called before any of its bytes is forwarded
         self.on_reset: Callable[[bool], None] = lambda cleanly: None  # for the connections that a forwarder carries
         self.reset_s = -math.inf  # ``time.monotonic`` when a fault last reset its connections
         self._connections: set[Connection] = set()
@@ -254,6 +255,7 @@ class Link:
         connection = Connection(DirectStream(near) if isinstance(near, trio.SocketStream) else near)
         self._connections.add(connection)
         self.counts.connections_accepted += 1
+        self.on_connection()
         try:
             with connection.scope:
                 await self._connect_and_pump(connection)

@@ -178,7 +178,7 @@ def _event_of(operation: Operation, view: HistoryView) -> Event:
 class ChatClients(Clients):
     """The chat's users and subscribers."""
 
-    model = "chat"
+    model = "telegraft.harness.chat.oracle.model:ExcusingChatModel"
 
     def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal, log: CommittedLog) -> None:
         super().__init__(plan, cluster, journal)

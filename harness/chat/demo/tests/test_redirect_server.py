@@ -16,7 +16,7 @@ async def test_a_browser_is_sent_to_a_node_that_is_up_and_other_clients_are_prox
         nodes = {1: SimpleNamespace(state="up", http=one), 2: SimpleNamespace(state="up", http=two)}
         links = Links(dedicated_routes({1: one, 2: two}, {1: one, 2: two}))
         urls = {1: "http://one", 2: "http://two"}
-        cluster = SimpleNamespace(nodes=nodes, links=links, client_urls=lambda: urls)
+        cluster = SimpleNamespace(nodes=nodes, guest_links=links.client, guest_url=urls.get)
         watch = SimpleNamespace(views={1: NodeView(responsive=True), 2: NodeView(responsive=True)}, leader=lambda: 2)
         entrance = RedirectServer(cluster, watch)
         host, port = await entrance.open()

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability import UNKNOWN, Operation, Outcome, Result, check
-from telegraft.harness.chat.oracle import chat_model
+from telegraft.harness.chat.oracle.model import ExcusingChatModel
 from telegraft.harness.chat.oracle.tests.chat_histories import TINY, Mix, perturbed, simulate
 
 DEADLINE_S = 60.0
@@ -18,7 +18,7 @@ CLEAR = replace(TINY, operations=5)
 
 
 def judged(operations: list[Operation], **options: Any) -> Result:
-    return check(chat_model(), operations, deadline_s=DEADLINE_S, **options)
+    return check(ExcusingChatModel(), operations, deadline_s=DEADLINE_S, **options)
 
 
 def tiny(seed: int, mix: Mix, replies: tuple[int, ...], times: tuple[int, ...]) -> list[Operation]:

@@ -1,13 +1,15 @@
 """A reply is excused only where the history leaves room for it, and then the verdict names it."""
 
+import json
 import random
 from collections import Counter
 from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, Operation, Outcome
-from telegraft.harness.chat.oracle import excuses
+from linearizability import UNKNOWN, Operation, Outcome, check
+from linearizability.history import History
+from telegraft.harness.chat.oracle import chat_model, excuses
 from telegraft.harness.chat.oracle.commands import MANAGE, RULES_VERSIONS
 from telegraft.harness.chat.oracle.decision import refute_relaxed
 from telegraft.harness.chat.oracle.evidence import Evidence
@@ -84,6 +86,27 @@ def test_a_file_is_not_valid_by_an_excuse_that_nothing_confirms(excuse):
     assert excuses.unless_excused(result).verdict == "unknown"
     assert excuses.unless_excused(replace(result, warnings=())).verdict == "valid"
     assert excuses.unless_excused(replace(result, verdict="invalid")).verdict == "invalid"
+
+
+@pytest.mark.parametrize(
+    ("params", "verdict"),
+    [
+        (None, "unknown"),
+        ({}, "unknown"),
+        ({"telegraft": "0.11.0", "format": 2}, "unknown"),
+        ({"telegraft": "0.2.0"}, "valid"),
+    ],
+)
+def test_an_excuse_is_unknown_outside_the_run_folder_of_an_early_release(tmp_path, params, verdict):
+    operations = played(V6, PROMOTE, DELETE)
+    result = check(chat_model(), operations)
+    assert result.verdict == "unknown"
+    assert excuses.OLD_DELETION in result.reason
+
+    if params is not None:
+        (tmp_path / "params.json").write_text(json.dumps(params))
+    history = History(str(tmp_path / "history.jsonl"), tuple(operations))
+    assert chat_model().check_recording(history, result, 60).verdict == verdict
 
 
 def assert_invalid(operations):

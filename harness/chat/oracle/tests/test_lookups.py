@@ -76,4 +76,4 @@ def test_only_other_clients_can_have_closed_registration(is_open):
     for reason, is_possible in (("registration-closed", is_open), ("username-taken", False)):
         refusal = {"type": "rejected", "reason": reason, "as_of": 0}
         refused = Operation(11, 1, 92, 93, ("create_user", {"username": "dan", "txn_id": "d"}), refusal)
-        assert check(chat_model(), [*HISTORY, mark, refused]).verdict == ("valid" if is_possible else "invalid")
+        assert check(chat_model(), [*HISTORY, mark, refused]).verdict == ("unknown" if is_possible else "invalid")

@@ -45,19 +45,8 @@ class _Node(InMemoryService):
         return reply
 
 
-class _Proxy(httpx2.AsyncBaseTransport):
-    def __init__(self, network, watch):
-        self._network = network
-        self._watch = watch
-
-    async def handle_async_request(self, request):
-        headers = b"".join(b"%b: %b\r\n" % header for header in request.headers.raw)
-        self._watch(b"%b %b HTTP/1.1\r\n%b\r\n" % (request.method.encode(), request.url.raw_path, headers))
-        return await self._network.handle_async_request(request)
-
-
 class RecordedService:
-    """``client`` is recorded, ``caller`` also in the history, and ``guest`` nowhere. A proxy sees ``proxied_guest``."""
+    """``client`` is recorded, ``caller`` also in the history, and ``guest`` nowhere."""
 
     def __init__(self, folder, recorder):
         self.node = _Node()
@@ -72,7 +61,6 @@ class RecordedService:
         self.client = self.service.client(0)
         self.caller = RecordedCaller(self.service.caller_of(0), recorder, 0)
         self.guest = Client(URLS, transport=network)
-        self.proxied_guest = Client(URLS, transport=_Proxy(network, self.recording.watch_for_guests))
 
     async def call(self, f, **request):
         return (await self.caller.call(f, request, timeout_s=5)).reply

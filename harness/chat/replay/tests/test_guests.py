@@ -8,35 +8,11 @@ import pytest
 
 from linearizability.command import Arguments
 from linearizability.command import run as run_command
-from telegraft.harness.chat.replay.guest_arrivals import ANYONE, guest_writers
-from telegraft.harness.chat.replay.run_files import INFLUENCE_MARK
+from telegraft.harness.chat.replay.run_files import CONNECTION_MARK, INFLUENCE_MARK
 from telegraft.harness.chat.replay.tests.recorded_service import checked, record
 from telegraft.harness.chat.workloads.client_calls import PASSWORD
 from telegraft.harness.chat.workloads.files import NAME, download_all
 from telegraft.impl.client.errors import RequestRejected
-
-HEAD = b"PUT /v1/chats/5/members/me HTTP/1.1\r\n%b\r\n"
-AS_USER = HEAD % b"telegraft-user:  007 \r\n"
-
-
-@pytest.mark.parametrize(
-    ("chunk", "writers"),
-    [
-        (HEAD % b"", [""]),
-        (AS_USER, ["7"]),
-        (HEAD % b"Telegraft-User: 7\r\nUser-Agent: telegraft-harness\r\n", []),
-        (AS_USER + b'{"text": "\nUser-Agent: telegraft-harness\n"}', ["7"]),
-        (b"GET / HTTP/1.1\r\n\r\n" + AS_USER + b"{}" + HEAD % b"", ["7", ""]),
-        (AS_USER[:2], [ANYONE]),
-        (AS_USER[:20], [ANYONE]),
-        (AS_USER[:50], [ANYONE]),
-        (AS_USER.replace(b"PUT", b"GET"), []),
-        (b'{"text": "PUT /it there"}', []),
-        (b"", []),
-    ],
-)
-def test_proxy_sees_each_unrecorded_write_and_its_user(chunk, writers):
-    assert guest_writers(chunk) == writers
 
 
 class Scene:
@@ -54,7 +30,8 @@ class Scene:
         await call("send", actor=self.ann, chat=self.visited, text="early", txn_id="e")
         await call("read", actor=self.ann, chat=self.visited, after=0, limit=9)
 
-        guest = self.run.proxied_guest
+        self.run.recording.note_guest_connection()
+        guest = self.run.guest
         self.chat = int(self.visited)
         self.guest = guest.as_user((await guest.create_user("maria")).user_id)
         self.as_ann = guest.as_user(int(self.ann))
@@ -229,17 +206,24 @@ def test_copied_history_that_does_not_say_what_guests_changed_is_unknown(tmp_pat
 
     result = checked(alone)
     assert result.verdict == "unknown"
-    assert "guests wrote during the run" in result.reason
+    assert "guests connected during the run" in result.reason
 
 
 @pytest.mark.long
-def test_write_as_a_user_whom_no_guest_named_is_unrequested(tmp_path):
-    async def invented_by_the_service(scene):
-        await scene.as_ann.send(scene.chat, "hello")
-        await scene.run.guest.as_user(int(scene.bob)).join(scene.chat)
+@pytest.mark.parametrize(("named", "verdict"), [("ann", "invalid"), ("bob", "valid")])
+def test_run_of_an_earlier_release_excuses_only_the_users_that_it_names(tmp_path, named, verdict):
+    ids = {}
 
-    folder, _ = recorded(tmp_path, invented_by_the_service)
-    assert checked(folder).anomaly == "unrequested-write"
+    async def joins_as_bob(scene):
+        ids.update(ann=scene.ann, bob=scene.bob)
+        await scene.guest.as_user(int(scene.bob)).join(scene.chat)
+
+    folder, _ = recorded(tmp_path, joins_as_bob)
+    history = folder / "history.jsonl"
+    records = [json.loads(line) for line in history.read_text().splitlines()]
+    next(one for one in records if one["f"] == CONNECTION_MARK).update(f="guests", value={"user": ids[named]})
+    history.write_text("".join(f"{json.dumps(one)}\n" for one in records))
+    assert checked(folder).verdict == verdict
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ from copy import deepcopy
 import pytest
 
 from linearizability.command import Arguments, run
+from telegraft.harness.chat.replay.recording import Recording
 from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
 from telegraft.harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
 from telegraft.harness.chat.workloads import push
@@ -302,24 +303,22 @@ def test_run_folder_gets_the_same_check_as_its_history(folder, capsys):
     assert (printed["history"], printed["coverage"]) == (of_file["history"], of_file["coverage"])
 
 
-GUEST_REQUEST = b"POST /v1/users HTTP/1.1\r\nUser-Agent: a browser\r\n\r\n"
-
-
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("seen", "acts_as_client", "verdict"),
+    ("arrival", "acts_as_client", "verdict"),
     [
-        (GUEST_REQUEST, False, "valid"),
-        (GUEST_REQUEST, True, "invalid"),
-        (GUEST_REQUEST.replace(b"POST", b"GET"), False, "invalid"),
-        (GUEST_REQUEST.replace(b"a browser", b"telegraft-harness"), False, "invalid"),
+        (Recording.note_guest_connection, False, "valid"),
+        (Recording.note_guest_connection, True, "valid"),
+        (Recording.admit_guests, False, "valid"),
+        (Recording.admit_guests, True, "invalid"),
+        (lambda _: None, False, "invalid"),
     ],
 )
-def test_unrequested_writes_are_accepted_only_from_guests_that_a_proxy_saw(tmp_path, seen, acts_as_client, verdict):
+def test_unrequested_writes_are_accepted_only_after_a_guest_has_arrived(tmp_path, arrival, acts_as_client, verdict):
     async def with_guest(run):
         actor = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
         chat = (await run.call("create_chat", actor=actor, name="tea", txn_id="b"))["chat_id"]
-        run.recording.watch_for_guests(seen)
+        arrival(run.recording)
         guest = (await run.guest.create_user("guest")).user_id
         await run.guest.as_user(int(actor) if acts_as_client else guest).join(int(chat))
         await run.call("read", actor=actor, chat=chat, after=0, limit=9)
@@ -329,6 +328,19 @@ def test_unrequested_writes_are_accepted_only_from_guests_that_a_proxy_saw(tmp_p
     assert result.verdict == verdict
     assert ("not checked: 2 writes" in result.reason) == (verdict == "valid")
     assert result.not_checked == (["2 writes of unrecorded clients"] if verdict == "valid" else [])
+
+
+@pytest.mark.long
+def test_guest_does_not_excuse_a_failed_write_that_took_effect(tmp_path):
+    async def with_spectator(run):
+        run.recording.note_guest_connection()
+        ann = run.client.as_user((await run.client.create_user("ann")).user_id)
+        await ann.send((await ann.create_chat("tea")).chat_id, "hello")
+
+    record(tmp_path, with_spectator)
+    assert checked(tmp_path).verdict == "valid"
+    forge(tmp_path, lambda _, requests: requests[-1].update(status=0, response={}, was_sent=False))
+    assert checked(tmp_path).anomaly == "false-not-done"
 
 
 async def guest_in_one_of_two_chats(run):
