@@ -247,8 +247,9 @@ class RetryingClient:
         - ``follow_leader``: if False, stay with the node that last responded, which exercises forwarding.
         - ``rng``: the source of backoff times and transaction ids. Never use one seed twice for the same user.
         - ``transport``: a replacement for the network. It cannot be combined with ``tls``.
-        - ``tls``: trusted CAs and the client certificate, such as ``ssl.create_default_context(cafile="ca.pem")``. The
-          default is the CA file named by ``TELEGRAFT_CA``, or else the system's CAs.
+        - ``tls``: trusted CAs and the client certificate, such as ``ssl.create_default_context(cafile="ca.pem")``. It
+          is used as it is, so clear its flag ``ssl.VERIFY_X509_STRICT`` for a CA without a key usage. The default
+          accepts such a CA, and trusts the file named by ``TELEGRAFT_CA``, or else the system's CAs.
         - ``readers``: the base URLs of learners that serve reads and subscriptions. ``nodes`` are used if all fail.
         """
         if transport is not None and tls is not None:

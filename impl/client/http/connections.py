@@ -71,8 +71,15 @@ CERTIFICATE_ADVICE = {
     9: "check the clocks of this machine and of the CA",  # not yet valid
     10: "renew it (telegraft certs --renew), or correct this machine's clock",  # expired
     **dict.fromkeys((62, 64), "use a host name that the certificate lists, or issue one for this host"),
+    **dict.fromkeys((85, 86, 89, 92), "clear ssl.VERIFY_X509_STRICT in the verify_flags of the context given as tls"),
 }
 """Remedies by OpenSSL's verification code. Any other code calls for another CA."""
+
+
+def _like_nodes(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Accept what nodes accept, such as a CA without a key usage. The chain and the host name are still verified."""
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _tls_of_environment() -> ssl.SSLContext | None:
@@ -83,7 +90,7 @@ def _tls_of_environment() -> ssl.SSLContext | None:
         return None
     file = ca
     try:
-        context = ssl.create_default_context(cafile=ca or None)
+        context = _like_nodes(ssl.create_default_context(cafile=ca or None))
         if certificate:
             file = certificate
             context.load_cert_chain(certificate)
@@ -99,12 +106,12 @@ def _tls_of_environment() -> ssl.SSLContext | None:
 
 def client_tls_context() -> ssl.SSLContext:
     """Return the environment's TLS context, for callers that open their own sockets. Raises ``CertificateUnusable``."""
-    return _tls_of_environment() or ssl.create_default_context()
+    return _tls_of_environment() or _like_nodes(ssl.create_default_context())
 
 
 def https_context() -> ssl.SSLContext:
     """Return the environment's TLS context, or else the HTTP library's default. Raises ``CertificateUnusable``."""
-    return _tls_of_environment() or httpx2.create_ssl_context(trust_env=False)
+    return _tls_of_environment() or _like_nodes(httpx2.create_ssl_context(trust_env=False))
 
 
 def _cause(error: BaseException | None, kind: type[E]) -> E | None:

@@ -12,7 +12,13 @@ from telegraft.impl.api.tests.fake_service import STATUS
 from telegraft.impl.client.attempts import outcomes
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, RequestInvalid
-from telegraft.impl.client.http.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
+from telegraft.impl.client.http.connections import (
+    CA_VARIABLE,
+    CERTIFICATE_VARIABLE,
+    client_tls_context,
+    https_context,
+    open_http,
+)
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.tls import serving
@@ -185,3 +191,12 @@ async def test_an_operator_who_chose_https_sends_no_token_to_a_plain_url_of_a_me
         for one in (api.at(advertised), api.at(advertised).at(advertised), api):
             await one.request("GET", "/v1/state-machine/digests", None)
     assert received == [token, token, "Bearer t"]
+
+
+@pytest.mark.parametrize("create", [client_tls_context, https_context])
+@pytest.mark.parametrize("has_own_ca", [False, True])
+def test_clients_verify_chain_and_name_but_no_more_strictly_than_nodes(create, has_own_ca, made, monkeypatch):
+    monkeypatch.setenv(CA_VARIABLE, str(made.ca) if has_own_ca else "")
+    context = create()
+    assert not context.verify_flags & ssl.VERIFY_X509_STRICT
+    assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
