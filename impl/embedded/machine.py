@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Protocol
 
 from telegraft.impl.runtime.config import ConfigError
@@ -118,10 +120,12 @@ def check_factory(factory: Callable[[], object], machine: object) -> None:
 
 def takes_context(machine: StateMachine | StateMachineWithContext) -> bool:
     """Return whether ``apply`` requires a second argument. An optional one may serve the program's own purposes."""
+    # An annotation may name something that only a type checker imports.
+    signature = partial(inspect.signature, machine.apply, annotation_format=Format.FORWARDREF)
     try:
-        parameters = inspect.signature(machine.apply, follow_wrapped=False).parameters.values()
+        parameters = signature(follow_wrapped=False).parameters.values()
         if any(parameter.kind is parameter.VAR_POSITIONAL for parameter in parameters):  # as in most decorators
-            parameters = inspect.signature(machine.apply).parameters.values()
+            parameters = signature().parameters.values()
     except ValueError:  # some built-in functions have no signature
         return False
     positional = [parameter for parameter in parameters if parameter.kind <= parameter.POSITIONAL_OR_KEYWORD]

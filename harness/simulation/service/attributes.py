@@ -7,11 +7,13 @@ import logging
 import sys
 from collections import deque
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from enum import Enum
 from random import Random
-from types import FunctionType, ModuleType
+from types import FunctionType, LazyImportType, ModuleType
 from typing import Any
 
+from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.simulation.service.diagnosis import abridged, is_users, without_addresses
 
 MAX_DEPTH = 30
@@ -51,7 +53,7 @@ class Contents:
 
         if ancestors:
             self.layout[f"the type of {path}"] = type(value).__name__
-        if isinstance(value, dict | frozendict):
+        if isinstance(value, MAP_TYPES):
             self.layout[f"the order of {path}"] = "".join(parts)
         if not isinstance(value, tuple | frozendict):
             first = self._paths.setdefault(id(value), path)
@@ -82,7 +84,7 @@ def _text(value: object) -> str:
 
 def _parts(value: Any) -> dict[str, Any] | None:
     """Return the items or attributes of a value by the suffix of their paths, or None if it has no parts."""
-    if isinstance(value, dict | frozendict):
+    if isinstance(value, MAP_TYPES):
         return {f"[{_text(key)}]": item for key, item in value.items()}
     if isinstance(value, list | tuple | deque):
         return {f"[{position}]": item for position, item in enumerate(value)}
@@ -122,8 +124,20 @@ def shared_values(machine: object) -> Values:
     return Contents(roots).values
 
 
+def variables_of(namespace: object) -> dict[str, Any]:
+    """Return the variables of a module or a class. Lazy imports are resolved, and left out if that fails."""
+    variables = {}
+    for name, value in list(vars(namespace).items()):
+        if not isinstance(value, LazyImportType):
+            variables[name] = value
+            continue
+        with suppress(Exception):  # the program may never use this name, and gets the error if it does
+            variables[name] = getattr(namespace, name)
+    return variables
+
+
 def _variables(namespace: object) -> Iterator[tuple[str, object]]:
-    for name, value in vars(namespace).items():
+    for name, value in variables_of(namespace).items():
         if not name.startswith("__") and not callable(value) and not hasattr(type(value), "__get__"):
             yield name, value
 

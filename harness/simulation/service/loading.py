@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import io
 import pickle
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Any
 from linearizability.models import BUILT_IN as BUILT_IN_MODELS
 from linearizability.models import OTHER_GUARANTEES, find, stable_name
 from telegraft.harness.saved_runs.wrappers import import_file, read_wrapper, restore_import_path
+from telegraft.harness.simulation.service.attributes import variables_of
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described
 from telegraft.impl.embedded.machine import DIGEST_ADVICE, has_digest
@@ -57,7 +59,7 @@ def load_service(reference: str) -> Service:
 def _variables_of(file: str) -> dict[str, Any]:
     wrapper = read_wrapper(Path(file))
     if wrapper is None:
-        return vars(import_file(file, f"_service_{Path(file).stem.replace('.', '_')}"))
+        return variables_of(import_file(file, f"_service_{Path(file).stem.replace('.', '_')}"))
 
     restore_import_path(wrapper)
     module = import_file(wrapper.file, wrapper.module)
@@ -106,7 +108,7 @@ def _check_machine(factory: Callable[[], Any]) -> None:
 
 def _takes(method: Callable[..., object], count: int) -> bool:
     try:
-        inspect.signature(method).bind(*[None] * count)
+        inspect.signature(method, annotation_format=Format.FORWARDREF).bind(*[None] * count)
     except TypeError:
         return False
     except ValueError:

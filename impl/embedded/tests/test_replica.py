@@ -236,3 +236,10 @@ def test_context_is_passed_only_if_apply_requires_it(method, expected):
     machine = Echo()
     machine.apply = method
     assert takes_context(machine) == expected
+
+
+def test_apply_may_have_an_annotation_that_only_a_type_checker_imports():
+    class Annotated(Echo):
+        def apply(self, command: Unimported, context: Unimported.Context): ...  # noqa: F821
+
+    assert takes_context(Annotated())
