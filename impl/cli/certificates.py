@@ -9,6 +9,7 @@ own CA, such as step-ca or cert-manager.
 from __future__ import annotations
 
 import os
+import re
 import stat
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -38,6 +39,9 @@ CLOCK_SKEW = timedelta(hours=1)
 
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """Hosts included in every certificate, for local access by the operator."""
+
+DNS_NAME = re.compile(r"(\*\.)?([\w-]{1,63}\.)*(?!\d+\Z)[\w-]{1,63}", re.ASCII)
+"""It may begin with a wildcard. A last label of digits means a mistyped IP address."""
 
 PRIVATE_MODE = 0o600
 
@@ -176,10 +180,11 @@ def _draft(
 def _host(text: str) -> x509.GeneralName:
     with suppress(ValueError):
         return x509.IPAddress(ip_address(text))
-    try:
-        return x509.DNSName(text)
-    except ValueError as error:
-        raise CannotCertify(f"{text!r} is not a valid host: use an ASCII name or an IP address") from error
+    if not DNS_NAME.fullmatch(text):
+        raise CannotCertify(
+            f"{text!r} is not a valid host: use an ASCII name or an IP address, without a scheme, a port or brackets"
+        )
+    return x509.DNSName(text)
 
 
 def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
@@ -246,4 +251,7 @@ def _parse(node: str, *, renew: bool) -> tuple[int, list[str]]:
         raise CannotCertify(f"{node!r} is not a valid node: give its id and hosts, as in 1=10.0.0.1,chat.example.org")
     if renew and hosts:
         raise CannotCertify(f"{node!r}: a renewed certificate keeps its hosts: write {number}")
-    return int(number), [host for host in hosts.split(",") if host]
+    names = [host for host in hosts.split(",") if host]
+    for name in names:
+        _host(name)  # refuses it before any file is written
+    return int(number), names

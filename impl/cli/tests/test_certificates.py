@@ -78,6 +78,10 @@ def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
         (["1024"], False, "'1024' is not a valid node"),
         (["chat.example.org"], False, "'chat.example.org' is not a valid node"),
         (["2=käse.example"], False, "'käse.example' is not a valid host"),
+        (["2=chat.example.org", "3=chat.example.org:8101"], False, "'chat.example.org:8101' is not a valid host"),
+        (["2=https://chat.example.org"], False, "without a scheme, a port or brackets"),
+        (["2=[::1]"], False, "'[::1]' is not a valid host"),
+        (["2=10.0.0.256"], False, "'10.0.0.256' is not a valid host"),
     ],
 )
 def test_invalid_certificate_request_is_rejected_and_overwrites_nothing(tmp_path, capsys, nodes, renew, words):
@@ -115,3 +119,7 @@ def test_renewal_does_not_pretend_to_rename_the_cluster(tmp_path, capsys):
     certificates.main(tmp_path, "chat", ["1"], renew=False)
     assert certificates.main(tmp_path, "other", ["1"], renew=True) == 2
     assert "is not for the cluster 'other'" in capsys.readouterr().err
+
+
+def test_unusual_host_names_are_accepted(tmp_path):
+    assert certificates.main(tmp_path, "chat", ["1=*.example.org,node_1,3com.example,fd00::1"], renew=False) == 0
