@@ -8,15 +8,27 @@ import stat
 import threading
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
+from inspect import iscoroutinefunction
 from itertools import islice
-from typing import IO, TypeAlias
+from typing import IO, Protocol, TypeAlias, runtime_checkable
 
 from telegraft.impl.chat.commands import CHUNK_BYTES, MAX_FILES
 from telegraft.impl.client.errors import Unsendable
 from telegraft.impl.client.forks import ProcessLocal
 lazy from telegraft.impl.chat.text import clean_file_name
 
-FileSource: TypeAlias = str | os.PathLike[str] | IO[bytes] | tuple[str, bytes | bytearray | memoryview | IO[bytes]]
+
+@runtime_checkable
+class AsyncFile(Protocol):
+    """A file from ``trio.open_file`` or ``anyio.open_file``."""
+
+    @property
+    def wrapped(self) -> IO[bytes]: ...
+
+
+OpenFile: TypeAlias = IO[bytes] | AsyncFile
+
+FileSource: TypeAlias = str | os.PathLike[str] | OpenFile | tuple[str, bytes | bytearray | memoryview | OpenFile]
 """A file to send: a path, an open binary file, or a name with bytes or an open binary file."""
 
 _EXPECTED = "a path, an open binary file, or (name, bytes or binary file)"
@@ -76,8 +88,12 @@ def _check_regular(name: str, status: os.stat_result) -> None:
 class ChunkReader:
     """Reads a whole file, whatever its position, so that a repeated send has the same content."""
 
-    def __init__(self, name: str, file: IO[bytes]) -> None:
+    def __init__(self, name: str, file: OpenFile) -> None:
         self.name = clean_file_name(name)
+        if isinstance(file, AsyncFile):
+            file = file.wrapped
+        if iscoroutinefunction(file.read):
+            raise Unsendable(f"{self.name!r} can only be read asynchronously: pass its path, or {_PASS_BYTES}")
         self._file = file
 
         try:

@@ -376,3 +376,11 @@ async def test_runs_grow_again_after_an_outage(cluster, autojump_clock):
     cluster.link = link
     await cluster.send(3 * [("a", bytes(16 * CHUNK_BYTES))])
     assert seen == [1, 8, 1, 4, 4, 4, 2, 4, 4, 4, 4, 16]
+
+
+async def test_a_file_that_trio_has_opened_is_sent(cluster, tmp_path):
+    path = tmp_path / "a.bin"
+    path.write_bytes(DATA)
+    async with await trio.open_file(path, "rb") as file:
+        await cluster.send([file, ("b.bin", file)])
+    await cluster.assert_holds([("a.bin", DATA), ("b.bin", DATA)])
