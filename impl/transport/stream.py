@@ -15,7 +15,9 @@ In-memory streams have no socket, and use trio's stream methods instead.
 
 from __future__ import annotations
 
+import socket
 import ssl
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -26,6 +28,12 @@ from telegraft.impl.runtime.sockets.direct_socket import direct_socket
 from telegraft.impl.runtime.sockets.socket_progress import PathStatistics, path_statistics
 from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import Session
+
+LINUX_TCP_NOTSENT_LOWAT = 25
+
+KERNEL_UNSENT_BYTES = 16 * 1024
+"""How much unsent data the kernel takes, instead of megabytes, behind which a heartbeat would wait. trio sets the same
+limit, but only if Python was built with the option's name."""
 
 READ_BYTES = 64 * 1024
 """The read size, which usually covers an entire request or append."""
@@ -72,6 +80,8 @@ class DirectStream(trio.abc.AsyncResource):
         self._direct = direct_socket(inner.socket) if isinstance(inner, trio.SocketStream) else None
         if self._direct is not None:
             self._direct.is_urgent = is_urgent
+        if sys.platform == "linux" and not hasattr(socket, "TCP_NOTSENT_LOWAT"):
+            self.set_option(socket.IPPROTO_TCP, LINUX_TCP_NOTSENT_LOWAT, KERNEL_UNSENT_BYTES)
         self.tls = tls
         self.unsent = bytearray()
         """The bytes that wait for ``flush``, already encrypted. Callers bound it, by not sending while it has any."""

@@ -104,7 +104,7 @@ KEEPALIVE_OPTIONS = (
     (socket.IPPROTO_TCP, "TCP_KEEPCNT", KEEPALIVE_PROBES),
     (socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", ACKNOWLEDGE_TIMEOUT_MS),
 )
-"""Socket options by name, because not every system has them all. (trio itself sets ``TCP_NODELAY`` and
+"""Socket options by name, because not every system has them all. (Every stream already has ``TCP_NODELAY`` and
 ``TCP_NOTSENT_LOWAT``.)"""
 
 RECONNECT_MIN_S = 0.02

@@ -117,6 +117,7 @@ async def test_both_ends_of_a_stream_are_watched_by_the_kernel(monkeypatch: pyte
                 if hasattr(socket, name):
                     assert stream.getsockopt(level, getattr(socket, name)) == value, name
             assert stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+            assert stream.getsockopt(socket.IPPROTO_TCP, getattr(socket, "TCP_NOTSENT_LOWAT", 25)) == 16 * 1024
 
 
 if sys.platform == "linux":  # elsewhere a socket cannot be made deaf, nor the kernel told to notice it
