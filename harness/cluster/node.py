@@ -242,6 +242,16 @@ class SupervisedNode:
         unlinked = [path.parent.resolve() / path.name for path in paths]
         return [path for path in unlinked if path.is_relative_to(home)]  # a link may lead to the host's files
 
+    def check_data_folders(self) -> None:
+        """Raise ``OSError`` if a folder in which ``data_files`` looks cannot be listed, so that some may be missing."""
+        if self._directory is None:
+            return
+        for pattern in map(Path, self._data_patterns):
+            levels = [pattern, *pattern.parents] if pattern.name == "**" else pattern.parents
+            for level in levels:
+                for folder in self._directory.glob(f"{level}/") if level.parts else [self._directory]:
+                    os.scandir(folder).close()
+
     async def start(self) -> None:
         """Start the processes if the node is down, and wait until it is ready. Raises ``NodeFailed``."""
         async with self._files:

@@ -504,10 +504,11 @@ def new_claim(
         telegraft auth new-claim node-1/data
     """
     from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+    from telegraft.impl.storage.disk import file_exists
     from telegraft.impl.storage.identity import IDENTITY_FILE
 
     try:
-        if not (data_dir / IDENTITY_FILE).exists():
+        if not file_exists(data_dir / IDENTITY_FILE):
             raise typer.BadParameter(f"{data_dir} is not the data directory of a node")
         with sigterm_as_interrupt():
             is_answered = _ask_node(data_dir / CLAIM_REQUEST_FILE, timeout_s)
@@ -533,13 +534,15 @@ def new_claim(
 
 def _ask_node(request: Path, timeout_s: float) -> bool:
     """Create an empty file, and return whether the node removes it in time. Otherwise withdraw it."""
+    from telegraft.impl.storage.disk import file_exists
+
     deadline_s = time.monotonic() + timeout_s
     request.unlink(missing_ok=True)
     request.touch(exist_ok=False)  # follows no link, which matters for root
     try:
-        while request.exists() and time.monotonic() < deadline_s:
+        while file_exists(request) and time.monotonic() < deadline_s:
             time.sleep(CLAIM_POLL_S)
-        return not request.exists()
+        return not file_exists(request)
     finally:
         request.unlink(missing_ok=True)
 

@@ -59,7 +59,7 @@ class Recording:
 
     def finish(self) -> None:
         self._requests.close()
-        copies = sorted((self._folder / "nodes").glob(f"*{ENTRIES_SUFFIX}"))
+        copies = sorted(path for path in (self._folder / "nodes").iterdir() if path.suffix == ENTRIES_SUFFIX)
         merge_copies(copies, self._folder / LOG_FILE, self._run_id, self.unread_chats)
         for path in copies:
             path.unlink()

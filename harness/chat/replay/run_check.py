@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -62,7 +63,7 @@ def check_run(
     guests = Arrivals.of(history)
 
     folder = Path(history.source).resolve().parent
-    if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
+    if not any(os.path.lexists(folder / name) for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
         result = searched
         influence = recorded_influence(history)
         if guests.has_guests:

@@ -31,6 +31,7 @@ class Rollback(DamageFamily):
     async def damage(self, plan: FaultPlan, node: DamageableNode) -> str:
         run_s = plan.select(RUN_TIMES_S)
         with tempfile.TemporaryDirectory(prefix="telegraft-") as folder:
+            node.check_data_folders()  # a rollback of only some files is a state that the node never had
             copies = await trio.to_thread.run_sync(save_files, node.data_files(), Path(folder))
             if not copies:
                 return ""
@@ -42,6 +43,7 @@ class Rollback(DamageFamily):
             await trio.sleep(run_s)
 
             await node.kill()
+            node.check_data_folders()
             await trio.to_thread.run_sync(restore_files, node.data_files(), copies)
         return f"{len(copies)} files rolled back by {run_s} s"
 

@@ -33,7 +33,7 @@ from telegraft.impl.raft.messages import Base
 from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
 from telegraft.impl.runtime.entry_time import describe_entry
 from telegraft.impl.runtime.output import print_confirmation, report_errors
-from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.disk import Disk, RealDisk, file_exists
 from telegraft.impl.storage.errors import DiskFull, StorageError, StorageFailed
 from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
@@ -56,7 +56,11 @@ def restore(
 ) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
     ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
-    if not backup.is_file():
+    try:
+        is_file = file_exists(backup) and backup.is_file()
+    except OSError as error:
+        raise CannotRestore(f"{backup} cannot be read: {error.strerror}") from error
+    if not is_file:
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     check_path_length(config.data_dir)
     environment = Environment(disk=disk or RealDisk())

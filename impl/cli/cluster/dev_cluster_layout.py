@@ -257,15 +257,27 @@ def check_folders(data_dir: Path, nodes: int) -> None:
 
 def initial_members(data_dir: Path) -> list[int]:
     """Return the sorted ids of the nodes that have a directory."""
-    suffixes = (path.name.removeprefix("node-") for path in data_dir.glob("node-*"))
+    suffixes = (name.removeprefix("node-") for name in _names_in(data_dir) if name.startswith("node-"))
     return sorted(int(suffix) for suffix in suffixes if suffix.isdecimal())
+
+
+def _names_in(folder: Path) -> list[str]:
+    """List a folder that need not exist. Raises ``ClusterError``, where ``glob`` would find nothing."""
+    try:
+        return [path.name for path in folder.iterdir()]
+    except FileNotFoundError, NotADirectoryError:
+        return []
+    except OSError as error:
+        raise ClusterError(f"{folder} cannot be read ({error.strerror}): check its owner and its mode") from error
 
 
 def lost_data_advice(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
     """Return recovery instructions if an initial member's data is gone, otherwise an empty string. The node itself
     reports corrupt data."""
     config = configs[node_id]
-    if file_exists(config.data_dir / IDENTITY_FILE) or any(config.data_dir.glob("log-*")):
+    if file_exists(config.data_dir / IDENTITY_FILE) or any(
+        name.startswith("log-") for name in _names_in(config.data_dir)
+    ):
         return ""
     other = next((config.url for other, config in configs.items() if other != node_id), "URL")
     file = config.data_dir.parent / "node.toml"

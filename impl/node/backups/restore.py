@@ -22,7 +22,7 @@ from telegraft.impl.node.environment import Environment
 from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base, Configuration, HardState, NodeId
 from telegraft.impl.runtime.config import NodeConfig
-from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.disk import Disk, file_exists
 from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed
 from telegraft.impl.storage.identity import (
     FIRST_INCARNATION,
@@ -196,7 +196,7 @@ def check_certificate(config: NodeConfig, old_cluster: str) -> None:
     """Raise ``CannotRestore`` if the node would not start with its peer certificate. It may also be installed later."""
     files = [file for file in (config.peer_certificate, config.peer_key, config.peer_ca) if file is not None]
     try:
-        if all(file.exists() for file in files):
+        if not any(map(_is_absent, files)):
             peer_security(config)
     except CertificateUnusable as error:
         raise CannotRestore(
@@ -205,6 +205,13 @@ def check_certificate(config: NodeConfig, old_cluster: str) -> None:
             f"`telegraft certs {config.cluster} {config.node_id}=HOST ... --dir NEW-FOLDER`, name the new certificates "
             "in the configuration, and restore again"
         ) from error
+
+
+def _is_absent(file: Path) -> bool:
+    try:
+        return not file_exists(file)
+    except OSError:  # loading it reports the error
+        return False
 
 
 def members_of(environment: Environment, config: NodeConfig, backup: Path, variant: bytes) -> Configuration:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.faults.families.corrupt_file import BLOCK_BYTES, CorruptFile, damage_one
-from telegraft.harness.faults.families.rollback import restore_files, save_files
+from telegraft.harness.faults.families.rollback import Rollback, restore_files, save_files
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import read_schedule
@@ -174,3 +174,25 @@ async def test_a_rollback_undoes_what_the_node_wrote_after_the_copy(tmp_path, au
     nemesis = await executed(here, plan("rollback", "one"))
     assert found_at_starts == [{"changed": DATA, "removed": DATA}] * 2
     assert (nemesis.effective, node.may_exit) == ({"rollback"}, True)
+
+
+@pytest.mark.parametrize(
+    ("patterns", "is_searched"),
+    [(["**/*"], True), (["data/**"], True), (["data/*", "data/wal/*.log"], True), (["data/*", "other/**/*"], False)],
+)
+async def test_rollback_refuses_a_folder_that_it_cannot_list(patterns, is_searched, tmp_path, monkeypatch):
+    (tmp_path / "data/wal").mkdir(parents=True)
+    scandir = os.scandir
+
+    def refusing(path):  # a mode would not stop root
+        if not isinstance(path, int) and os.path.normpath(path) == str(tmp_path / "data/wal"):
+            raise PermissionError
+        return scandir(path)
+
+    monkeypatch.setattr(os, "scandir", refusing)
+    node = SupervisedNode(1, tmp_path / "log", list, directory=tmp_path, data_patterns=patterns)
+    if is_searched:
+        with pytest.raises(PermissionError):
+            await Rollback().damage(plan("rollback", ""), node)
+    else:
+        assert await Rollback().damage(plan("rollback", ""), node) == ""

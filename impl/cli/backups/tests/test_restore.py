@@ -262,6 +262,15 @@ def test_a_certificate_of_the_old_cluster_is_refused(tmp_path, backup):
 
 
 @pytest.mark.long
+def test_what_cannot_be_read_is_not_taken_for_absent(tmp_path, backup):
+    (tmp_path / "loop").symlink_to("loop")
+    with pytest.raises(CannotRestore, match="cannot be read"):
+        restore(config(tmp_path, 1), tmp_path / "loop" / "chat.backup")
+    with pytest.raises(CannotRestore, match="cannot be read"):
+        restore(with_tls(config(tmp_path, 1), tmp_path / "loop"), backup)
+
+
+@pytest.mark.long
 def test_a_name_unfit_for_certificates_is_refused_unless_a_plaintext_cluster_has_it_already(tmp_path, backup):
     with pytest.raises(ConfigError, match="cannot be part of a TLS certificate"):
         restore(config(tmp_path, 1, "a..b"), backup)

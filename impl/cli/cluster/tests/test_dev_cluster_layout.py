@@ -12,6 +12,7 @@ from telegraft.impl.cli.cluster.dev_cluster_layout import (
     ClusterError,
     bootstrap,
     ephemeral_port_warning,
+    initial_members,
     lost_data_advice,
     node_folder,
     resume,
@@ -134,3 +135,10 @@ def test_existing_folders_get_the_trust_unless_they_refuse_it_or_have_a_proxy(da
         file.write_text(file.read_text().replace("trust_user_header = true", line))
     trust_user_header(data_dir, resume(data_dir, 3, None, None))
     assert [config.trust_user_header for config in resume(data_dir, 3, None, None).values()] == [True, False, False]
+
+
+def test_a_folder_that_cannot_be_read_is_not_taken_for_a_new_cluster(tmp_path):
+    assert initial_members(tmp_path / "loop") == []
+    (tmp_path / "loop").symlink_to("loop")
+    with pytest.raises(ClusterError, match="loop cannot be read"):
+        initial_members(tmp_path / "loop")
