@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from pathlib import Path
 from typing import Annotated
 
@@ -10,9 +11,18 @@ import typer
 
 from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
+from telegraft.impl.cli.arguments import given_arguments
 
 INPUT_SUFFIXES = (".py", ".jsonl", ".ndjson", ".gz")
 """Models and traces. One becomes the report's path if that is left out, as in ``model check --junit bank.py``."""
+
+NOT_IN_NAMES = ("--json", "--junit", "--markdown", "--html", "--save", "--out", "--no-report", "--jobs", "--scheduler")
+"""The options that do not change what is checked."""
+
+
+def check_name(context: typer.Context) -> str:
+    """Return the name of a command's only check. It has the arguments, because GitLab keeps one test of each name."""
+    return shlex.join([str(context.command.name), *given_arguments(context, without=NOT_IN_NAMES)])
 
 
 def would_overwrite_input(report: Path) -> bool:

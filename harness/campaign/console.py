@@ -24,7 +24,14 @@ from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
 from telegraft.harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
 from telegraft.impl.runtime.extras import missing_extra
-from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
+from telegraft.impl.runtime.output import (
+    ERROR,
+    EXIT_INTERRUPTED,
+    EXIT_USAGE,
+    print_error,
+    print_result,
+    without_ci_commands,
+)
 from telegraft.model_checks.cli.common import ERASE_LINE, status_line
 
 SEED_LIMIT = 1 << 32
@@ -146,6 +153,7 @@ def labeled(rows: Mapping[str, str]) -> Iterator[str]:
 
 def conclude(
     command: str,
+    name: str,
     summary: BaseSummary,
     notes: Sequence[str],
     details: str,
@@ -156,12 +164,13 @@ def conclude(
 ) -> int:
     """Write the CI reports of ``telegraft harness COMMAND``, print the verdict, and return the exit code.
 
-    ``notes`` follow the verdict directly: the warnings, the line on what was checked, and the next step.
+    ``name`` is that of the check in those reports. ``notes`` follow the verdict directly: the warnings, the line on
+    what was checked, and the next step.
     """
     if summary.interrupted and summary.failures:  # the reason is the failure
         notes = ["warning: the campaign was interrupted", *notes]
     body = "\n".join([*notes, "", details])
-    result = CheckResult(command, summary.verdict, summary.duration_s, summary.replay, summary.reason, body)
+    result = CheckResult(name or command, summary.verdict, summary.duration_s, summary.replay, summary.reason, body)
     errors = write_ci_reports(f"telegraft harness {command}", [result], junit=junit, markdown=markdown)
     for message in errors:
         print_error(message)
@@ -175,5 +184,5 @@ def conclude(
         ERROR.write_line(text)
         text = msgspec.json.encode(summary).decode()
     status = EXIT_INTERRUPTED if summary.interrupted else EXIT_CODES[summary.verdict]
-    printed = print_result(text, EXIT_USAGE if errors else status)
+    printed = print_result(without_ci_commands(text), EXIT_USAGE if errors else status)
     return status if summary.verdict is Verdict.INVALID else printed

@@ -14,7 +14,8 @@ import typer
 from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from telegraft.harness.params.base import Params
-from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
+from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, without_ci_commands
+from telegraft.model_checks.ci_options import check_name
 
 if TYPE_CHECKING:
     from telegraft.harness.faults.schedule import Schedule
@@ -71,7 +72,7 @@ def execute_run(
     details = details_text(result)
     seconds = time.monotonic() - started
     headline = headline_text(result, command)
-    check = CheckResult(params.name, Verdict(result.verdict), seconds, result.replay, headline, details)
+    check = CheckResult(check_name(context), Verdict(result.verdict), seconds, result.replay, headline, details)
     errors = write_ci_reports(f"telegraft harness {suite}", [check], junit=junit, markdown=markdown)
     for message in errors:
         print_error(message)
@@ -80,9 +81,13 @@ def execute_run(
     try:
         with writing_to(sys.stdout):
             if json:
-                sys.stdout.write(msgspec.json.encode(outcome.record).decode() + "\n")
+                text = msgspec.json.encode(outcome.record).decode() + "\n"
             else:
-                show(result, command, Console(), replayed)
+                output = Console()
+                with output.capture() as captured:  # only the wrapped text shows what begins a line
+                    show(result, command, output, replayed)
+                text = captured.get()
+            sys.stdout.write(without_ci_commands(text))
     except OutputLost as lost:
         problem = f"the verdict cannot be written to standard output ({lost})"
         return print_error(f"{problem}: it is in {outcome.folder.verdict}", status_without_output)

@@ -51,7 +51,7 @@ from telegraft.harness.run.options import (
 from telegraft.impl.cli.arguments import typed_options
 from telegraft.impl.cli.help import PlainCommand
 from telegraft.impl.cli.options import JsonOption
-from telegraft.model_checks.ci_options import Junit, Markdown
+from telegraft.model_checks.ci_options import Junit, Markdown, check_name
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 DRAWN = "or drawn in a campaign"
@@ -338,5 +338,14 @@ def run_command(
         survey=survey,
     )
     raise typer.Exit(
-        execute_campaign(campaign, out=out, json=json, jobs=jobs, scheduler=scheduler, junit=junit, markdown=markdown)
+        execute_campaign(
+            campaign,
+            out=out,
+            json=json,
+            jobs=jobs,
+            scheduler=scheduler,
+            name=check_name(context),
+            junit=junit,
+            markdown=markdown,
+        )
     )

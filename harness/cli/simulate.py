@@ -23,11 +23,12 @@ from telegraft.harness.cli.options import (
 )
 from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
-from telegraft.model_checks.ci_options import Junit, Markdown
+from telegraft.model_checks.ci_options import Junit, Markdown, check_name
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
 
 
 def simulate_command(
+    context: typer.Context,
     seeds: Annotated[
         str | None,
         typer.Option(
@@ -113,6 +114,7 @@ def simulate_command(
         scheduler=scheduler,
         out=out,
         json=json,
+        name=check_name(context),
         junit=junit,
         markdown=markdown,
         report=not no_report,

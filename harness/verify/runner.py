@@ -30,7 +30,14 @@ from linearizability.shared_output.ci_report import CheckResult, overall_verdict
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.saved_runs.run_folder import make_unique
-from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
+from telegraft.impl.runtime.output import (
+    ERROR,
+    EXIT_INTERRUPTED,
+    EXIT_USAGE,
+    print_error,
+    print_result,
+    without_ci_commands,
+)
 from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 from telegraft.impl.runtime.processes.supervisor import describe_exit
 
@@ -229,7 +236,9 @@ class Results:
                 "notes": self.notes,
             }
             text = json.dumps(record)
-        exit_code = print_result(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
+        exit_code = print_result(
+            without_ci_commands(text), EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict]
+        )
         for error in errors:
             print_error(error)
         return EXIT_USAGE if errors else exit_code

@@ -17,10 +17,21 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
+
+
+def without_ci_commands(text: str) -> str:
+    """Escape what GitHub Actions takes for a command: ``::`` at the start of a line, and ``##[`` anywhere.
+
+    Both can come from a user's text. JSON keeps its value.
+    """
+    if "::" in text:
+        text = re.sub(r"(?m)(^|\r)([^\S\n]*)::", r"\1\2\\::", text)
+    return text.replace("##[", "#\\u0023[")
 
 
 class Stream:
@@ -40,11 +51,14 @@ class Stream:
 
     def write(self, text: str) -> int:
         """Write complete lines, or drop them. Never raises."""
+        length = len(text)
+        if self._name == "stderr":  # standard output may be data, such as the messages of a chat
+            text = without_ci_commands(text)
         if self.enqueue is not None:
             self.enqueue(text)
         elif not self.write_now(text):
             self.lost += 1
-        return len(text)
+        return length
 
     def write_now(self, text: str) -> bool:
         """Write complete lines, which may block. Return whether that succeeded."""

@@ -124,7 +124,9 @@ class _Runner:
             is_unusable = "error" in outcome.fields
             reason = displayed(outcome.reason)
             details = displayed(outcome.details)
-            result = CheckResult(str(history), outcome.verdict, seconds, command, reason, details, is_unusable)
+            result = CheckResult(
+                str(history), outcome.verdict, seconds, command, reason, details, is_unusable, classname=command
+            )
         self._finished.append((outcome.code, result))
 
     def _showing_progress(self) -> AbstractContextManager[None]:

@@ -34,6 +34,7 @@ class CheckResult:
     reason: str = ""
     details: str = ""
     is_unusable: bool = False  # whether the verdict is unknown because the input was rejected
+    classname: str = ""  # tells JUnit cases of one name apart, such as two checks of one file; the default is the title
 
     @property
     def label(self) -> str:
@@ -62,8 +63,9 @@ def junit_report(title: str, results: Sequence[CheckResult], notes: Sequence[str
     root = ElementTree.Element("testsuites", totals)
     suite = ElementTree.SubElement(root, "testsuite", totals, skipped="0")
     for result in results:
+        classname = _printable(result.classname or title)
         case = ElementTree.SubElement(
-            suite, "testcase", classname=totals["name"], name=_printable(result.name), time=f"{result.seconds:.3f}"
+            suite, "testcase", classname=classname, name=_printable(result.name), time=f"{result.seconds:.3f}"
         )
         if result.verdict is Verdict.VALID:
             body = ElementTree.SubElement(case, "system-out")

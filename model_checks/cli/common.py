@@ -27,6 +27,7 @@ from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import ERROR, print_error
+from telegraft.model_checks.ci_options import check_name
 
 ERASE_LINE = "\r\x1b[K"
 
@@ -81,7 +82,7 @@ class CiReports:
     def conclude(self, verdict: str, lines: Sequence[str]) -> int:
         """Write the reports and return the exit code. The first of ``lines`` is the reason for the verdict."""
         result = CheckResult(
-            name=self._name,
+            name=f"model {check_name(self._context)}",
             verdict=Verdict(verdict),
             seconds=time.monotonic() - self._started_s,
             command=self.command(),

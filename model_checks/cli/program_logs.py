@@ -86,4 +86,5 @@ def _check_result(model: LogModel, result: LogResult, ci: CiReports) -> CheckRes
         reason=report.located_reason(result),
         details="\n".join(details),
         is_unusable=result.is_unusable,
+        classname=ci.command(only=result.file),
     )

@@ -48,6 +48,7 @@ def execute_campaign(
     json: bool,
     jobs: int | None,
     scheduler: str | None = None,
+    name: str = "",
     junit: Path | None = None,
     markdown: Path | None = None,
 ) -> int:
@@ -87,7 +88,7 @@ def execute_campaign(
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
     details = "\n".join(detail_lines(summary, report=folder.report.exists()))
-    return conclude("run", summary, running.notes(), details, json=json, junit=junit, markdown=markdown)
+    return conclude("run", name, summary, running.notes(), details, json=json, junit=junit, markdown=markdown)
 
 
 def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report: bool) -> Campaign:

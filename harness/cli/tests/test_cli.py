@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -20,6 +21,7 @@ from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.cli import demo, register, replay, run
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import DEFAULT_FAULTS
+from telegraft.harness.report import summary
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -192,3 +194,29 @@ def test_the_options_that_shape_faults_reach_the_run_and_its_replay_command(tmp_
 def test_a_mistake_in_the_options_of_a_run_is_named(line, message):
     result = runner.invoke(app, ["harness", "run", *line.split()])
     assert (result.exit_code, message in result.output) == (2, True), result.output
+
+
+@pytest.mark.parametrize(
+    ("words", "function"),
+    [
+        ("run --seeds 3 --nodes 5", "telegraft.harness.campaign.real.execution.execute_campaign"),
+        ("simulate --seeds 3", "telegraft.harness.simulation.campaign.execution.simulate"),
+    ],
+)
+def test_a_campaign_is_named_after_its_arguments(words: str, function: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    campaign = Mock(return_value=0)
+    monkeypatch.setattr(function, campaign)
+    runner.invoke(app, ["harness", *words.split(), "--jobs", "1"])
+    assert sorted(campaign.call_args.kwargs["name"].split()) == sorted(words.split())
+
+
+def test_wrapping_puts_no_command_of_github_actions_at_the_start_of_a_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    def show(_result: Any, _command: Any, console: Any, _replayed: Any) -> None:
+        console.print("x" * (console.width - 1), "::error::of an action")
+
+    outcome = Mock(exit_code=0, result=Mock(verdict="valid", replay=""))
+    monkeypatch.setattr(one_run, "run", AsyncMock(return_value=outcome))
+    monkeypatch.setattr(summary, "show", show)
+    for name in ("details_text", "headline_text"):
+        monkeypatch.setattr(summary, name, Mock(return_value=""))
+    assert runner.invoke(app, ["harness", "run"]).stdout.splitlines()[1:] == ["\\::error::of an action"]

@@ -51,6 +51,7 @@ def simulate(
     shrink_s: float,
     jobs: int | None = None,
     scheduler: str | None = None,
+    name: str = "",
     junit: Path | None = None,
     markdown: Path | None = None,
     original: Path | None = None,
@@ -86,7 +87,7 @@ def simulate(
     notes = [_scope(summary, campaign).line(), f"Next: {_next_step(summary)}."]
     if original and shrink_s and summary.verdict == "valid":
         notes.insert(0, "The plan does not fail, so there is nothing to shrink.")
-    return conclude("simulate", summary, notes, details, json=json, junit=junit, markdown=markdown)
+    return conclude("simulate", name, summary, notes, details, json=json, junit=junit, markdown=markdown)
 
 
 def _scope(summary: Summary, campaign: Campaign) -> Scope:

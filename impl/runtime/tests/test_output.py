@@ -1,11 +1,20 @@
 """Output that cannot be written is dropped, and later lines stay intact."""
 
+import json
 import os
 import resource
 import signal
 from contextlib import contextmanager
 
-from telegraft.impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, print_confirmation, print_result
+from telegraft.impl.runtime.output import (
+    ERROR,
+    EXIT_USAGE,
+    OUT,
+    Stream,
+    print_confirmation,
+    print_result,
+    without_ci_commands,
+)
 
 
 @contextmanager
@@ -73,3 +82,9 @@ def test_unwritable_output_exits_without_success_or_verdict(monkeypatch, capsys)
         print_confirmation("formatted")
     said = "error: cannot write the result to standard output: Broken pipe\nformatted\n"
     assert capsys.readouterr().err == said
+
+
+def test_diagnostics_cannot_be_taken_for_commands_of_github_actions(capsys):
+    ERROR.write_line("::error::a\n   ::stop-commands::b\r::c at [::1] ##[error]d")
+    assert capsys.readouterr().err == "\\::error::a\n   \\::stop-commands::b\r\\::c at [::1] #\\u0023[error]d\n"
+    assert json.loads(without_ci_commands(json.dumps("\n::a ###[b"))) == "\n::a ###[b"

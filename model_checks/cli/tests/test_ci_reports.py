@@ -41,3 +41,9 @@ def test_forgotten_report_path_does_not_overwrite_the_input():
         Path(name).write_text("the input")
         assert CliRunner().invoke(model_app, [command, "--junit", name]).exit_code == 2
         assert Path(name).read_text() == "the input"
+
+
+def test_checks_of_different_models_have_different_names():
+    for profile in ("two-phase-1", "two-phase-2"):
+        run(f"check --profile {profile} --jobs 1")
+        assert ElementTree.parse("junit.xml").find(".//testcase").get("name") == f"model check --profile {profile}"
