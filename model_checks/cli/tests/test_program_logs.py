@@ -136,8 +136,7 @@ def test_malformed_line_is_an_error_that_names_it(line):
         ("MAX_TRACE_STATES = 5", 3, "line 1: more than 5 states"),
         ("MAX_SILENT_STEPS = -1", 2, "at least 0"),
         ("SILENT = 'Fill'", 2, "set of action names"),
-        ("SILENT = {'Fil'}", 3, "SILENT has Fil, while only Fill was found"),
-        ("SILENT = {'Spill'}", 1, "Spill (no such action was found)"),
+        ("SILENT = {'Fil'}", 1, "Fil (no such action was found)"),
         ("SILENT = {'Leak'}", 1, "Leak (no such action was found)"),
         ("def step(*given): return 1 / 0", 3, "ZeroDivisionError"),
     ],
@@ -331,9 +330,16 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
         ("app.jsonl.1", FILL, 3),
         ("app.jsonl.2.xz", "\xfd7zXZ\0", 3),
         ("WEB.JSONL.XZ", "\0", 3),
-        ("app.1.bz2", "BZh9\xff", 3),
         ("app-2027-01-04.log.xz", "\0", 3),
-        pytest.param("long.txt", f'{{"pad": "{"x" * 70_000}", "action": "Fill"}}', 3, id="long line"),
+        ("app.jsonl-20270104.gz", "\x1f\x8b", 3),
+        ("app.ndjson.old", FILL, 3),
+        pytest.param("long.log", f'{{"pad": "{"x" * 70_000}", "action": "Fill"}}', 3, id="long line"),
+        ("app.png", "\0", 0),
+        ("app.logic.md", FILL, 0),
+        ("example.json", FILL, 0),
+        ("docs/steps.txt", FILL, 0),
+        ("server.log", "started", 0),
+        ("data/000003.log", "\xfe\x01\0", 0),
         ("logo.png", "\0", 0),
         ("app.jsonl.html", "<!DOCTYPE html>", 0),
         ("app.jsonl.sha256", "0f3a  app.jsonl", 0),
@@ -342,7 +348,7 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
         ("app.log", 'started\n{"time": 1, "Action": "Fill"}\n', 3),
         ("night/later/app.jsonl", FILL, 3),
         ("app.jsonl.1", "\n", 0),
-        ("README.md", f"Write {FILL}", 0),
+        ("README.md", f"Write:\n{FILL}", 0),
         ("__pycache__/tank.pyc", "code", 0),
         (".git/app.jsonl", FILL, 0),
         ("night/.cache/app.jsonl", FILL, 0),
@@ -367,7 +373,10 @@ def test_subfolder_whose_logs_are_named_is_checked():
     [
         ("app.jsonl.1", FILL * 2, 3),
         ("app.jsonl.1.xz", "\0", 3),
-        ("app-2027-01-04.log.xz", "\0", 3),
+        ("app.jsonl-20270104", FILL * 2, 3),
+        ("app.jsonl.2027-01-04.xz", "\0", 3),
+        ("app-2.log", FILL * 2, 1),
+        ("app.jsonl.bak", FILL * 2, 1),
         ("app.jsonl.1", "started", 1),
         ("web.jsonl.1", FILL * 2, 1),
         ("app/old.jsonl", FILL * 2, 1),
@@ -384,7 +393,13 @@ def test_program_is_not_blamed_if_the_start_of_its_log_was_rotated_away(older, c
     ("files", "named", "exit_code"),
     [
         ({"app.jsonl": FILL, "app.jsonl.1": DRAW}, ["app.jsonl"], 3),
+        ({"app.jsonl": FILL, "app.jsonl.2027-01-04": DRAW}, ["app.jsonl"], 3),
+        ({"a.log": FILL, "a.log-20270104": FILL * 2, "a.log-20270105": DRAW}, ["a.log-20270105"], 3),
+        ({"a.log": FILL, "a.log-20270104": DRAW, "a.log-20270105": FILL}, ["a.log-20270104"], 1),
+        ({"app.jsonl": DRAW, "app.jsonl.0": FILL * 2}, ["app.jsonl"], 3),
+        ({"steps.txt": FILL, "steps.txt.1": DRAW}, ["steps.txt"], 3),
         ({"app.jsonl": DRAW, "app.jsonl.1": FILL * 2}, ["app.jsonl", "app.jsonl.1"], 3),
+        ({"app.jsonl": DRAW, "app.1.jsonl": FILL * 2}, ["app.jsonl"], 3),
         ({"app.jsonl": FILL, "app.1.jsonl": DRAW, "app.2.jsonl": FILL * 2}, ["."], 3),
         ({"app.jsonl": FILL, "app.jsonl.1": DRAW}, ["app.jsonl", "app.jsonl.1"], 1),
         ({"run.1.jsonl": DRAW, "run.2.jsonl": FILL}, ["."], 1),
@@ -403,7 +418,6 @@ def test_numbered_pieces_count_however_the_log_is_named(files, named, exit_code)
     [
         ("SPLIT_BY = 'txn'", "no line has that field: did you mean tx?"),
         ("SPLIT_BY = ['tx']", "expected the name of one field"),
-        ("SPLITBY = 'tx'", "SPLITBY has no effect; the setting is spelled SPLIT_BY"),
     ],
 )
 def test_setting_without_effect_gives_no_verdict(setting, message):
@@ -413,12 +427,11 @@ def test_setting_without_effect_gives_no_verdict(setting, message):
         assert message in result.stdout
 
 
-def test_misspelled_silent_name_cannot_spoil_a_valid_log():
-    assert trace(FILL, addition="SILENT = {'Fil'}").exit_code == 0
-
-
-def test_name_that_the_model_uses_is_no_misspelled_setting():
-    assert trace(FILL, addition="def silent(): ...\nsilent()").exit_code == 0
+@pytest.mark.parametrize(
+    "addition", ["SILENT = {'Fil'}", "MAX_SILENT_STEP = 1", "split_by = 'tx'", "def silent(): ..."]
+)
+def test_name_that_resembles_another_changes_no_verdict(addition):
+    assert [trace(line, addition=addition).exit_code for line in (FILL, DRAW)] == [0, 1]
 
 
 def test_runs_of_the_manual_drive_a_program_and_find_its_bug():

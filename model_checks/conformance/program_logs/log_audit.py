@@ -67,8 +67,7 @@ class LogAudit:
         is_before_any_step = not self._uses
         has_merged = self.merges or (is_before_any_step and findings.found("merged"))
         if (violated is not None or is_before_any_step) and not has_merged and not findings.is_erratic:
-            changes_steps = [findings.found(kind) for kind in ("discarded", "setting")]
-            candidates = [each for each in findings.mistakes if each in changes_steps or each.may_violate]
+            candidates = [each for each in findings.mistakes if each == findings.found("discarded") or each.may_violate]
         else:
             candidates = [each for each in findings.mistakes if each != findings.found("loop")]
         return [each for each in candidates if violated is None or violated in (each.may_violate or [violated])]

@@ -17,8 +17,17 @@ from telegraft.model_checks.conformance.program_logs.values import resolve
 
 SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 
+LOG_NAME = re.compile(r"\.(jsonl|ndjson|log)(?![a-z])", re.IGNORECASE)
+"""Rotation and compression add to such a name, as in ``app.log-20270104.xz``."""
+
+OTHER_COMPRESSIONS = (".bz2", ".xz", ".zst", ".lz4", ".zip")
+"""Only gzip is read."""
+
 PIECE_NUMBER = re.compile(r"\.(\d{1,9})(?=\.|$)")
 """As in ``app.jsonl.2.gz`` or ``app.2.jsonl``. A higher one is older."""
+
+DATED_PIECE = re.compile(r"(?P<log>.+\.(jsonl|ndjson|log))[-_.](?P<date>\d{4}-?\d\d-?\d\d[^.]*)(\.\w+)?")
+"""As ``app.jsonl-20270104.gz`` or ``app.log.2027-01-04``."""
 
 INSPECTED_BYTES = 1 << 16
 MAX_LINE_BYTES = 1 << 24
@@ -39,50 +48,45 @@ def find_logs(paths: Sequence[Path]) -> Selection:
         inside = sorted(path.glob("*"))
         logs += [each for each in inside if each.name.endswith(SUFFIXES)] or [path]
         entries += inside
-    entries += chain.from_iterable(older_pieces(logs).values())
+    pieces = list(chain.from_iterable(older_pieces(logs).values()))
 
     checked = {os.path.realpath(path) for path in (*paths, *logs)}
-    skipped = [each for each in dict.fromkeys(entries) if os.path.realpath(each) not in checked]
-    stems = tuple(filter(None, map(_stem, logs)))
-    unchecked = [each for each in skipped if any(_is_log(file, stems) for file in _files_in(each, checked))]
+    skipped = [each for each in dict.fromkeys([*entries, *pieces]) if os.path.realpath(each) not in checked]
+    unchecked = []
+    for entry in skipped:
+        files = (file for file in _files_in(entry, checked) if file in pieces or LOG_NAME.search(file.name))
+        if any(map(_may_have_steps, files)):
+            unchecked.append(entry)
     return Selection(list(dict.fromkeys(logs)), skipped, unchecked)
 
 
 def older_pieces(logs: Sequence[Path]) -> dict[Path, list[Path]]:
-    """Return the numbered files beside each log that rotation has split off earlier, whether or not they are named."""
-    numbered: defaultdict[Path, list[Path]] = defaultdict(list)  # by the file that is still being written
+    """Return the files beside each log that rotation has split off earlier, whether or not they are named."""
+    pieces: defaultdict[Path, list[Path]] = defaultdict(list)  # by the file that is still being written
     for folder in dict.fromkeys(log.parent for log in logs):
-        for file in sorted(filter(_piece_number, folder.glob("*"))):
-            numbered[_newest_piece(file)].append(file)
+        for file in sorted(filter(_age, folder.glob("*"))):
+            pieces[_newest_piece(file)].append(file)
 
     # Without such a file, the numbers may be those of separate runs.
-    rotated = (log for log in logs if _newest_piece(log) in numbered and _newest_piece(log).is_file())
-    return {
-        log: [file for file in numbered[_newest_piece(log)] if _piece_number(file) > _piece_number(log)]
-        for log in rotated
-    }
+    rotated = (log for log in logs if _newest_piece(log) in pieces and _newest_piece(log).is_file())
+    return {log: [file for file in pieces[_newest_piece(log)] if _age(file) > _age(log)] for log in rotated}
 
 
-def _piece_number(file: Path) -> int:
+def _age(file: Path) -> tuple[int, ...]:
+    """Return a key that is greater for an older piece, and empty for the file that is still being written."""
+    if dated := DATED_PIECE.fullmatch(file.name):
+        return tuple(-int(digits) for digits in re.findall(r"\d+", dated["date"]))
     found = PIECE_NUMBER.search(file.name)
-    return int(found[1]) if found else 0
+    return (int(found[1]),) if found else ()
 
 
 def _newest_piece(file: Path) -> Path:
     """Return ``app.jsonl`` for ``app.jsonl.2.gz``."""
+    if dated := DATED_PIECE.fullmatch(file.name):
+        return file.parent / dated["log"]
     name = PIECE_NUMBER.sub("", file.name, count=1)
     has_further_suffix = name != file.name and not name.endswith((".jsonl", ".ndjson", ".log"))
     return file.parent / (name.rpartition(".")[0] if has_further_suffix and name.count(".") > 1 else name)
-
-
-def is_rotated_from(piece: Path, log: Path) -> bool:
-    """Return whether a file may have the earlier steps of a log, as ``app.jsonl.1`` or ``app-1`` of ``app.jsonl``."""
-    is_namesake = re.fullmatch(rf"{re.escape(_stem(log))}([-_]\d.*)?", _stem(piece)) is not None
-    return piece.parent == log.parent and is_namesake and _is_log(piece, (_stem(log),))
-
-
-def _stem(file: Path) -> str:
-    return file.name.partition(".")[0]
 
 
 def _files_in(entry: Path, checked: Collection[str]) -> Iterator[Path]:
@@ -100,15 +104,12 @@ def _belongs_to_a_tool(folder: str) -> bool:
     return folder.startswith(".") or folder == "__pycache__"
 
 
-def _is_log(file: Path, stems: tuple[str, ...]) -> bool:
-    """Return whether a file has a step near its start. If it is unreadable, as after compression, its name decides."""
+def _may_have_steps(file: Path) -> bool:
+    """Return whether a file has a step near its start, or is compressed in a way that hides its lines."""
     start = _start_of(file)
-    if start is not None and any(map(_is_step, start.lstrip().splitlines())):
+    if start is None or file.suffix.lower() in OTHER_COMPRESSIONS:
         return True
-    if start is not None and _is_text(start):
-        return False
-    has_stem = any(file.name.startswith(stem) and not file.name[len(stem) :][:1].isalpha() for stem in stems)
-    return has_stem or any(suffix in file.name.lower() for suffix in SUFFIXES)
+    return any(map(_is_step, start.lstrip().splitlines()))
 
 
 def _is_step(line: bytes) -> bool:
@@ -120,13 +121,6 @@ def _is_step(line: bytes) -> bool:
         return False
     key = resolve("action", record)
     return key is not None and isinstance(record[key], str)
-
-
-def _is_text(content: bytes) -> bool:
-    try:
-        return "\0" not in content.decode()
-    except UnicodeDecodeError:
-        return False
 
 
 def _start_of(file: Path) -> bytes | None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import ast
-import difflib
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -11,12 +9,9 @@ from typing import Any
 from linearizability.values.named_tuples import exact
 from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.unnamed_classes import UnnamedClasses
-from telegraft.model_checks.conformance.program_logs.values import folded
 from telegraft.model_checks.counterexamples.disabled_actions import Survey
 from telegraft.model_checks.counterexamples.property_results import holds
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
-from telegraft.model_checks.explorer.audit.mistake import Mistake
-from telegraft.model_checks.explorer.audit.model_code import source_of
 from telegraft.model_checks.explorer.callbacks import strict_properties
 from telegraft.model_checks.explorer.notation import Vocabulary, action_name, suggestion
 from telegraft.model_checks.explorer.snapshot import TOO_LARGE, snapshot
@@ -33,10 +28,6 @@ MAX_TRACE_STATES = 10_000
 
 MAX_SILENT_STEPS = 20
 """How many silent steps in a row are tried, unless the model sets it."""
-
-SETTINGS = ("SPLIT_BY", "SILENT", "MAX_SILENT_STEPS", "MAX_TRACE_STATES")
-
-MISSPELLING_SIMILARITY = 0.85
 
 SURVEYED_STATES = 2_000
 """How many states are searched for the actions and classes that a model has."""
@@ -110,7 +101,6 @@ class LogModel:
         self.max_silent_steps = self._limit("MAX_SILENT_STEPS", MAX_SILENT_STEPS, minimum=0)
         self.max_states = self._limit("MAX_TRACE_STATES", MAX_TRACE_STATES, minimum=1)
         self.split_by = getattr(self._specification, "SPLIT_BY", None)
-        self.audit.findings.note("setting", self._misspelled_setting())
 
     def start_log(self) -> None:
         self.unnamed.start_log()
@@ -120,30 +110,6 @@ class LogModel:
         """Return a sentence for each thing that the current log has, and that its check has left open."""
         stray = [] if self.stray_field is None else [self.stray_field]
         return [*stray, *self.unnamed.gaps()]
-
-    def misspelled_silent_name(self) -> str | None:
-        """Describe a name in ``SILENT`` that resembles an action. Others may belong to other constants."""
-        logged = {folded(name): name for name in sorted(self.names - self.silent)}
-        for name in sorted(self.silent - self.names):
-            if similar := difflib.get_close_matches(folded(name), logged, n=1, cutoff=MISSPELLING_SIMILARITY):
-                advice = "correct it, remove it, or list it in action_names"
-                return f"SILENT has {name}, while only {logged[similar[0]]} was found among the actions; {advice}"
-        return None
-
-    def _misspelled_setting(self) -> Mistake | None:
-        """Find an unused constant, such as ``SPLITBY``, that resembles a setting."""
-        unset = [setting for setting in SETTINGS if not hasattr(self._specification, setting)]
-        for name in dir(self._specification):
-            similar = difflib.get_close_matches(name.upper(), unset, n=1, cutoff=MISSPELLING_SIMILARITY)
-            if similar and not self._reads(name):
-                return Mistake(f"{name} has no effect; the setting is spelled {similar[0]}")
-        return None
-
-    def _reads(self, name: str) -> bool:
-        """Return whether the model's code uses a name, which is then one of its own."""
-        trees = (ast.parse(source_of(namespace)) for namespace in self.audit.findings.probe.namespaces)
-        nodes = (node for tree in trees for node in ast.walk(tree))
-        return any(isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load) for node in nodes)
 
     def learn(self, actions: Iterable[Any]) -> None:
         """Note that the model has these actions."""

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import Any
@@ -15,7 +14,7 @@ from typing import Any
 from linearizability.shared_output.formatting import visible
 from linearizability.verdict import Verdict
 from telegraft.model_checks.conformance.program_logs.diagnosis import diagnose
-from telegraft.model_checks.conformance.program_logs.log_folders import is_rotated_from, older_pieces
+from telegraft.model_checks.conformance.program_logs.log_folders import older_pieces
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from telegraft.model_checks.conformance.program_logs.model import LogModel
@@ -93,9 +92,6 @@ def validate(
         result.verdict = Verdict.UNKNOWN
         result.reason = uncompared[0]
         result.evidence = tuple(uncompared[1:])
-    if result.verdict is Verdict.INVALID and (misspelling := model.misspelled_silent_name()):
-        result.verdict = Verdict.UNKNOWN
-        result.reason += f"; but {misspelling}"
     result.seconds = time.monotonic() - started_s
     return audited(model, result)
 
@@ -129,8 +125,7 @@ def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Seq
     checked = dict.fromkeys(result.file for result in results)
     older = older_pieces(list(checked))
     for result in results:
-        named = [each for each in older.get(result.file, ()) if each in checked]
-        piece = next(chain(named, (each for each in unchecked if is_rotated_from(each, result.file))), None)
+        piece = next((each for each in older.get(result.file, ()) if each in checked or each in unchecked), None)
         if result.verdict is Verdict.INVALID and piece is not None:
             reason = f"{result.reason}; but the run may have begun in {piece.name}. {ROTATION_ADVICE}"
             found.append(replace(result, verdict=Verdict.UNKNOWN, reason=reason))

@@ -12,13 +12,10 @@ from typing import Any
 
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.model import LogModel
-from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
+from telegraft.model_checks.conformance.program_logs.values import ANY, resolve
 from telegraft.model_checks.explorer.notation import action_name, action_parameters
 
 WRITER_KEY = "node"
-
-RIVAL_KEYS = frozenset({"by", "from", "sender", "source", "src", "writer", "self", "me", "coordinator", "leader"})
-"""Beside one of these keys, ``node`` may well be the receiver."""
 
 NODE_ZERO = re.compile(r"\D*0+")
 """A program that has such a node numbers its nodes differently from the kills."""
@@ -65,7 +62,7 @@ class Writers:
 
 def _writer(step: LoggedStep) -> str | None:
     key = resolve(WRITER_KEY, step.others)
-    if key is None or not RIVAL_KEYS.isdisjoint(map(folded, step.others)):
+    if key is None:
         return None
 
     node = step.others[key]

@@ -83,11 +83,21 @@ def _same_predicates(properties: list[Property]) -> Mistake | None:
         if twin == each.name:
             continue
         for function in _functions(each.holds):
-            targets = _nodes(loop.target for loop in _loops(_source(function)) if isinstance(loop, ast.For))
-            if looped := sorted(_names(targets, ast.Store) & outer_variables(function).keys()):
+            if looped := sorted(_targets_in_scope(function) & outer_variables(function).keys()):
                 advice = f"define the predicate in the loop, and bind the variable, as in `{looped[0]}={looped[0]}`"
                 return Mistake(f"{twin!r} and {each.name!r} test the same value of `{looped[0]}`; {advice}")
     return None
+
+
+def _targets_in_scope(function: FunctionType) -> set[str]:
+    """Return the variables of the ``for`` loops in the module and in the functions around a function."""
+    nodes: list[ast.AST] = [ast.parse(_source(function))]
+    for node in nodes:  # grows while it is read
+        if not isinstance(node, ast.FunctionDef) or node.lineno <= function.__code__.co_firstlineno <= (
+            node.end_lineno or 0
+        ):
+            nodes += ast.iter_child_nodes(node)
+    return _names(_nodes(node.target for node in nodes if isinstance(node, ast.For)), ast.Store)
 
 
 def _uses(property_: Property) -> Iterator[Use]:

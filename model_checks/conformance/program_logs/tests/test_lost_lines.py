@@ -65,7 +65,10 @@ GAP = [store(1, 1), store(2, 1), store(2, 2), store(2, 3), store(1, 3)]
         pytest.param(GAP, [kill(1, 5, 5)], "invalid", 5, id="kill too late"),
         pytest.param(GAP, [kill(2, 0, 5)], "invalid", 5, id="other node"),
         pytest.param(GAP, [kill(7, 0, 5)], "unknown", 5, id="node that the log does not name"),
-        pytest.param([*GAP, store(2, 4, sender=1)], [kill(2, 0, 5)], "unknown", 5, id="node may be the receiver"),
+        pytest.param([*GAP, store(2, 4, leader=1)], [kill(2, 0, 5)], "invalid", 5, id="key that names another node"),
+        pytest.param(
+            [*GAP, {"action": "Store(2, 4)", "node": 0}], [kill(2, 0, 5)], "unknown", 5, id="nodes numbered from 0"
+        ),
         pytest.param([*GAP, {"action": "Store(2, 4)"}], [kill(2, 0, 5)], "unknown", 5, id="line without a node"),
         pytest.param([*GAP, store(1, 5)], [kill(1, 0, 6)], "invalid", 6, id="two lines"),
         pytest.param([*GAP, store(1, 5)], [kill(1, 0, 6)] * 2, "unknown", 5, id="two kills"),

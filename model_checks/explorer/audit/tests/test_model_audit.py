@@ -165,6 +165,8 @@ def test_mistake_gives_unknown(words, text):
         "def initial(c): return [(0, frozenset({Tally(one)})) for one in (1, True)]",
         "def initial(c): yield 0, Box()\nproperties = lambda c: [Always(name, '', f) for name in 'ab']\n"
         "f = lambda c, s: good(s)",
+        "top = 9\nf = lambda c, s: s[0] < top\nproperties = lambda c: [Always(name, '', f) for name in 'ab']\n"
+        "def show(tops):\n for top in tops: print(top)",
         "class Pen:\n def _replace(self): ...\nPen()._replace()",
         "def replace(s): ...\nreplace(0)\n'text'.replace('t', '')",
         READS_IDS + "class Cfg: ids = (1,); unread = iter([0])",
