@@ -300,6 +300,14 @@ def test_line_that_is_no_step_gets_the_filter_of_the_manual(line):
     assert documented_filter() in trace(FILL + line).output
 
 
+@pytest.mark.parametrize(("rest", "has_filter"), [("", False), ('{"event": "Fill"}\nup\n', False), (FILL, True)])
+def test_line_without_an_action_gets_its_keys_and_the_filter_only_if_that_leaves_a_step(rest, has_filter):
+    result = trace('{"event": "Fill", "args": [1], "ts": 7}\n' + rest)
+    assert result.exit_code == 2
+    assert 'line 1: the line has no "action"; its keys are "event", "args", "ts"' in result.stderr
+    assert ("jq" in result.stderr) == has_filter
+
+
 def test_filter_keeps_exactly_the_steps_even_if_they_are_torn():
     others = 'warning: old\n7\n"action"\nnull\n[1]\n\n{main} up\n{"msg": {"action": 1}}\n{"action": null}\n'
     steps = [FILL, '{"Action": "Fill", "tx": 9007199254740993}\n', '{"time": 1, "act\n', f"loading{FILL}", DRAW]
@@ -358,6 +366,48 @@ def test_folder_with_an_unchecked_log_is_unknown(name, content, exit_code):
     Path("logs", name).parent.mkdir(parents=True)
     Path("logs", name).write_text(content, "latin-1")
     Path("logs/app.jsonl").write_text(FILL)
+    assert trace(FILL, "logs").exit_code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("call", "name", "exit_code"),
+    [
+        ("iterdir", "night", 3),
+        ("iterdir", "night/later", 3),
+        ("stat", "night/later", 3),
+        ("open", "night/later/server.log", 3),
+        ("open", "night/later/notes.txt", 0),
+        ("iterdir", "lost+found", 0),
+    ],
+)
+def test_what_cannot_be_read_is_unknown_and_named(call, name, exit_code, monkeypatch):
+    Path("logs/night/later").mkdir(parents=True)
+    Path("logs/lost+found").mkdir()
+    Path("logs/app.jsonl").write_text(FILL)
+    for file in ("server.log", "notes.txt"):
+        Path("logs/night/later", file).write_text("started")
+
+    allowed = getattr(Path, call)
+
+    # No mode keeps root from reading.
+    def refuse(path, *arguments, **options):
+        if path == Path("logs", name):
+            raise PermissionError(13, "Permission denied")
+        return allowed(path, *arguments, **options)
+
+    monkeypatch.setattr(Path, call, refuse)
+    result = trace(FILL, "logs")
+    assert result.exit_code == exit_code
+    assert (f"logs/{name}" in result.stdout and "(Permission denied)" in result.stdout) == (exit_code == 3)
+
+
+@pytest.mark.parametrize(("target", "exit_code"), [("../../other", 3), ("..", 0), (".", 0), ("gone.jsonl", 0)])
+def test_link_in_a_subfolder_is_followed(target, exit_code):
+    Path("logs/night").mkdir(parents=True)
+    Path("other").mkdir()
+    for name in ("logs/app.jsonl", "other/app.jsonl"):
+        Path(name).write_text(FILL)
+    Path("logs/night/latest.log").symlink_to(target)
     assert trace(FILL, "logs").exit_code == exit_code
 
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
+import stat
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
 from linearizability.formats.files import open_history
 from linearizability.history import HistoryError
-from telegraft.model_checks.conformance.program_logs.values import resolve
+from telegraft.model_checks.conformance.program_logs.reader import MAX_LINE_BYTES, is_step
 
 SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 
@@ -30,14 +30,19 @@ DATED_PIECE = re.compile(r"(?P<log>.+\.(jsonl|ndjson|log))[-_.](?P<date>\d{4}-?\
 """As ``app.jsonl-20270104.gz`` or ``app.log.2027-01-04``."""
 
 INSPECTED_BYTES = 1 << 16
-MAX_LINE_BYTES = 1 << 24
-"""How much more is read to complete the last inspected line."""
+
+
+class Unchecked(NamedTuple):
+    """A log that was not named, or with ``error``, a file or folder that could not be read."""
+
+    path: Path
+    error: str = ""
 
 
 class Selection(NamedTuple):
     logs: list[Path]
     skipped: list[Path]  # the other entries of the folders
-    unchecked: list[Path]  # those of them that are or contain a log
+    unchecked: dict[Path, Unchecked]  # those of them that may have steps
 
 
 def find_logs(paths: Sequence[Path]) -> Selection:
@@ -48,15 +53,14 @@ def find_logs(paths: Sequence[Path]) -> Selection:
         inside = sorted(path.glob("*"))
         logs += [each for each in inside if each.name.endswith(SUFFIXES)] or [path]
         entries += inside
-    pieces = list(chain.from_iterable(older_pieces(logs).values()))
+    pieces = dict.fromkeys(chain.from_iterable(older_pieces(logs).values()))
 
     checked = {os.path.realpath(path) for path in (*paths, *logs)}
     skipped = [each for each in dict.fromkeys([*entries, *pieces]) if os.path.realpath(each) not in checked]
-    unchecked = []
+    unchecked = {}
     for entry in skipped:
-        files = (file for file in _files_in(entry, checked) if file in pieces or LOG_NAME.search(file.name))
-        if any(map(_may_have_steps, files)):
-            unchecked.append(entry)
+        if found := _first_unchecked(entry, checked, is_piece=entry in pieces):
+            unchecked[entry] = found
     return Selection(list(dict.fromkeys(logs)), skipped, unchecked)
 
 
@@ -89,46 +93,39 @@ def _newest_piece(file: Path) -> Path:
     return file.parent / (name.rpartition(".")[0] if has_further_suffix and name.count(".") > 1 else name)
 
 
-def _files_in(entry: Path, checked: Collection[str]) -> Iterator[Path]:
-    """Yield a file, or those below a folder, unless they are checked. The folders of tools have none."""
-    if not entry.is_dir():
-        yield entry
-    elif not _belongs_to_a_tool(entry.name):
-        for folder, subfolders, names in os.walk(entry):
-            subfolders[:] = [name for name in subfolders if not _belongs_to_a_tool(name)]
-            files = (Path(folder, name) for name in names)
-            yield from (file for file in files if os.path.realpath(file) not in checked)
+def _first_unchecked(entry: Path, checked: Collection[str], *, is_piece: bool) -> Unchecked | None:
+    """Search a file, or all below a folder. ``os.walk`` and ``Path.is_dir`` would hide what cannot be read."""
+    visited = set()  # links may form cycles
+    pending = [entry]
+    for path in pending:  # grows while it is read
+        real_path = os.path.realpath(path)
+        if real_path in checked or real_path in visited:
+            continue
+        try:
+            mode = path.stat().st_mode
+            if stat.S_ISDIR(mode) and not _belongs_to_a_tool(path.name):
+                visited.add(real_path)
+                pending += sorted(path.iterdir())
+            elif stat.S_ISREG(mode) and (is_piece or LOG_NAME.search(path.name)) and _may_have_steps(path):
+                return Unchecked(path)
+        except FileNotFoundError:  # a link without a target
+            continue
+        except OSError as error:
+            return Unchecked(path, error.strerror or str(error))
+    return None
 
 
 def _belongs_to_a_tool(folder: str) -> bool:
-    return folder.startswith(".") or folder == "__pycache__"
+    return folder.startswith(".") or folder in ("__pycache__", "lost+found")
 
 
 def _may_have_steps(file: Path) -> bool:
     """Return whether a file has a step near its start, or is compressed in a way that hides its lines."""
-    start = _start_of(file)
-    if start is None or file.suffix.lower() in OTHER_COMPRESSIONS:
+    if file.suffix.lower() in OTHER_COMPRESSIONS:
         return True
-    return any(map(_is_step, start.lstrip().splitlines()))
-
-
-def _is_step(line: bytes) -> bool:
-    """A logger does not indent its lines, unlike the source code that calls it."""
-    text = line.decode("utf-8-sig", "replace")
     try:
-        record = json.loads(text) if text.startswith("{") else {}
-    except ValueError, RecursionError:
-        return False
-    key = resolve("action", record)
-    return key is not None and isinstance(record[key], str)
-
-
-def _start_of(file: Path) -> bytes | None:
-    """Return the first lines of a regular file, or None if reading fails."""
-    try:
-        if not file.is_file():
-            return b""
         with open_history(file) as content:
-            return content.read(INSPECTED_BYTES) + content.readline(MAX_LINE_BYTES)
-    except OSError, HistoryError:
-        return None
+            start = content.read(INSPECTED_BYTES) + content.readline(MAX_LINE_BYTES)
+    except HistoryError:
+        return file.suffix != ".log"  # databases give that suffix to binary files
+    return any(map(is_step, start.decode("utf-8", "replace").split("\n")))

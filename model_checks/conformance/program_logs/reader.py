@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
-from functools import lru_cache
+from contextlib import suppress
+from functools import lru_cache, partial
+from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
-from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.files import encoding_error, open_history
 from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import HistoryError
-from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
 from telegraft.model_checks.conformance.program_logs.values import ANY, resolve
 from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
 
@@ -19,6 +21,13 @@ FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
 
 MAX_DEPTH = 200
 """Less than in a history, because formatting a logged value needs more frames per level."""
+
+MAX_LINE_BYTES = 16 << 20
+"""Far less than in a history, where one line may have all records."""
+
+MAX_NAMED_KEYS = 10
+SEARCHED_LINES = 10_000
+"""How far a step is sought if a log begins with another line."""
 
 CACHED_ACTIONS = 4096
 CACHED_LAYOUTS = 1024
@@ -58,11 +67,16 @@ class LogReader:
         count = 0
         try:
             with open_history(self._path) as file:
-                for number, line in numbered_lines(file, source):
-                    text = line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
-                    if text:
-                        count += 1
-                        yield text, self.step(number, text)
+                texts = _texts(file, source)
+                for number, text in texts:
+                    try:
+                        step = self.step(number, text)
+                    except NotationError as error:
+                        has_messages = isinstance(error, NoStep) and (count > 0 or _has_step(texts))
+                        advice = f"{FORMAT}. To remove other messages, use {FILTER}" if has_messages else FORMAT
+                        raise HistoryError(str(error), source=source, line=number, advice=advice) from None
+                    count += 1
+                    yield text, step
             self.total_steps = count
         except HistoryError as error:
             self.error = error
@@ -72,12 +86,42 @@ class LogReader:
             self.error = HistoryError(f"cannot be read: {error.strerror or error}", source=source)
 
     def step(self, number: int, text: str) -> LoggedStep:
-        """Parse one line. Raises ``HistoryError``."""
+        """Parse one line. Raises ``NotationError``."""
+        return _step(number, _record(text), self._parse_action)
+
+
+def is_step(line: str) -> bool:
+    """Return whether a line is an object with an action, whatever else is wrong with it."""
+    try:
+        return isinstance(_take(_record(_stripped(line)), "action"), str)
+    except NotationError:
+        return False
+
+
+def _stripped(line: str) -> str:
+    return line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
+
+
+def _texts(file: IO[bytes], source: str) -> Iterator[tuple[int, str]]:
+    """Yield the number and the text of each line that is not blank. Raises ``HistoryError``."""
+    for number, line in enumerate(iter(partial(file.readline, MAX_LINE_BYTES + 1), b""), 1):
+        if len(line) > MAX_LINE_BYTES:
+            fault = f"the line is longer than {MAX_LINE_BYTES >> 20} MiB"
+            advice = "Write one step per line. If a crash has left zeros at the end, remove them"
+            raise HistoryError(fault, source=source, line=number, advice=advice)
         try:
-            return _step(number, _record(text), self._parse_action)
-        except NotationError as error:
-            advice = f"{FORMAT}. To remove other messages, use {FILTER}" if isinstance(error, NoStep) else FORMAT
-            raise HistoryError(str(error), source=str(self._path), line=number, advice=advice) from None
+            text = _stripped(line.decode())
+        except UnicodeDecodeError as error:
+            raise encoding_error(source, number, error.start) from None
+        if text:
+            yield number, text
+
+
+def _has_step(texts: Iterator[tuple[int, str]]) -> bool:
+    """Without a step, ``FILTER`` would leave nothing of a log."""
+    with suppress(HistoryError):
+        return any(is_step(text) for _, text in islice(texts, SEARCHED_LINES))
+    return False
 
 
 def _record(text: str) -> dict[str, Any]:
@@ -100,10 +144,11 @@ def _record(text: str) -> dict[str, Any]:
 
 def _step(number: int, record: dict[str, Any], parse_action: ActionParser) -> LoggedStep:
     action = _take(record, "action")
+    if action is None:
+        keys = ", ".join(map(json_text, islice(record, MAX_NAMED_KEYS)))
+        raise NoStep(f'the line has no "action"; its keys are {keys}' if keys else 'the line has no "action"')
     arguments = _take(record, "args")
     state = _take(record, "state")
-    if action is None:
-        raise NoStep('the line has no "action"')
     if not isinstance(action, str) or not action.strip():
         raise NotationError('"action" must be a string that names an action')
 

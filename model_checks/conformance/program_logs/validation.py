@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -14,7 +14,7 @@ from typing import Any
 from linearizability.shared_output.formatting import visible
 from linearizability.verdict import Verdict
 from telegraft.model_checks.conformance.program_logs.diagnosis import diagnose
-from telegraft.model_checks.conformance.program_logs.log_folders import older_pieces
+from telegraft.model_checks.conformance.program_logs.log_folders import Unchecked, older_pieces
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from telegraft.model_checks.conformance.program_logs.model import LogModel
@@ -119,7 +119,9 @@ def audited(model: LogModel, result: LogResult) -> LogResult:
     )
 
 
-def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Sequence[Path]) -> list[LogResult]:
+def with_unchecked(
+    model: LogModel, results: Sequence[LogResult], unchecked: Mapping[Path, Unchecked]
+) -> list[LogResult]:
     """Add an unknown result for each unchecked log. A log with an older piece may lack its beginning."""
     found = []
     checked = dict.fromkeys(result.file for result in results)
@@ -132,12 +134,15 @@ def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Seq
         else:
             found.append(result)
 
-    for path in unchecked:
-        if path.is_dir():
+    for entry, (path, error) in unchecked.items():
+        if error:
+            subject = "it" if path == entry else path
+            reason = f"{subject} may have steps, but cannot be read ({error}). Make it readable, or move it away"
+        elif path != entry:
             reason = "this subfolder has a log that was not checked. Name its folder too, or move it away"
         else:
             reason = f"this log was not checked. If it is a run of its own, name it too. {ROTATION_ADVICE}"
-        found.append(LogResult(path, Search(model).best(), reason=reason, is_skipped=True))
+        found.append(LogResult(entry, Search(model).best(), reason=reason, is_skipped=True))
     return found
 
 

@@ -18,6 +18,7 @@ from typing import Any
 import msgspec
 from msgspec import convert
 
+from linearizability.formats.files import MAX_LINE_BYTES
 from telegraft.impl.raft import events
 from telegraft.impl.raft.configuration import configuration_of, encode_configuration
 from telegraft.impl.raft.events import Effects, Event
@@ -36,9 +37,6 @@ from telegraft.impl.raft.observation import HiddenState, Observed
 from telegraft.impl.raft.step_record import FORMAT, Record, RecordedEnd, RecordedStart, RecordedStep
 from telegraft.impl.storage.identity import FIRST_INCARNATION
 from telegraft.model_checks.conformance.lockstep import NotRefined
-
-MAX_LINE_BYTES = 256 * 1024 * 1024
-"""Far above any real line: the start record of a node with a million entries takes 30 MB."""
 
 MAX_SERVERS = 64
 """Highest supported node id; specification states have a slot for every id up to the highest."""
@@ -121,7 +119,11 @@ class TraceFile:
         torn = ""
         try:
             with self.path.open("rb") as file:
-                for number, data in enumerate(iter(lambda: file.readline(MAX_LINE_BYTES), b""), 1):
+                for number, data in enumerate(iter(lambda: file.readline(MAX_LINE_BYTES + 1), b""), 1):
+                    if len(data) > MAX_LINE_BYTES:
+                        raise InvalidTraceFile(
+                            f"{self.path}:{number}: the line is longer than {MAX_LINE_BYTES >> 20} MiB"
+                        )
                     try:
                         record = _DECODER.decode(data)
                     except msgspec.ValidationError as error:
@@ -374,7 +376,19 @@ def _no_traces_advice(run: Path) -> str:
 
 
 def _files_in(folder: Path) -> list[Path]:
-    return sorted(path for pattern in ("*.jsonl", "node-*/trace.jsonl") for path in folder.glob(pattern))
+    of_nodes = [file for each in _contents(folder) if each.name.startswith("node-") for file in _contents(each)]
+    files = [file for file in _contents(folder) if file.name.endswith(".jsonl")]
+    return sorted([*files, *(file for file in of_nodes if file.name == "trace.jsonl")])
+
+
+def _contents(folder: Path) -> list[Path]:
+    """Return what a folder has, if there is one. ``Path.glob`` would take an unreadable folder for an empty one."""
+    try:
+        return list(folder.iterdir())
+    except FileNotFoundError, NotADirectoryError:
+        return []
+    except OSError as error:
+        raise InvalidTraceFile(f"{folder}: cannot be read: {error.strerror}") from None
 
 
 def scan_files(paths: Sequence[Path]) -> Scan:

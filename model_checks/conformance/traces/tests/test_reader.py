@@ -140,6 +140,28 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
         find_trace_files([tmp_path / "empty"])
 
 
+def test_an_unreadable_folder_of_a_node_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for node in ("node-1", "node-2"):
+        (tmp_path / node).mkdir()
+        (tmp_path / node / "trace.jsonl").touch()
+
+    def iterdir(folder: Path, allowed: Any = Path.iterdir) -> Any:
+        if folder.name == "node-2":
+            raise PermissionError(13, "Permission denied")
+        return allowed(folder)
+
+    monkeypatch.setattr(Path, "iterdir", iterdir)
+    with pytest.raises(InvalidTraceFile, match="node-2: cannot be read: Permission denied"):
+        find_trace_files([tmp_path])
+
+
+def test_a_line_beyond_the_limit_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("telegraft.model_checks.conformance.traces.reader.MAX_LINE_BYTES", 1 << 20)
+    (tmp_path / "node-1.jsonl").write_bytes(bytes(3 << 20))
+    with pytest.raises(InvalidTraceFile, match="jsonl:1: the line is longer than 1 MiB"):
+        validate([tmp_path])
+
+
 @pytest.mark.parametrize(
     ("command", "explanation"),
     [
