@@ -11,6 +11,7 @@ from linearizability.python_file import place_of, run_file
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.model_checks.counterexamples.path_file import MODEL_FILE, default_constants
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.audit.model_code import model_namespaces
 from telegraft.model_checks.explorer.callbacks import FUNCTIONS, check_functions
 from telegraft.model_checks.explorer.derived_functions import with_derived_functions
 from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
@@ -22,7 +23,9 @@ MISSPELLED = {"false": "False", "none": "None", "null": "None"}
 
 def load_model(file: Path, constants_text: str | None = None) -> ModelInstance:
     """Run the file and return its model, with the given constants or else its own. Raises ``ExplorerError``."""
-    module = with_derived_functions(_run(file))
+    loaded = _run(file)
+    model_namespaces(loaded)  # resolves lazy imports, which may define the classes of the constants
+    module = with_derived_functions(loaded)
     missing = [name for name in FUNCTIONS if not callable(getattr(module, name, None))]
     if missing:
         hint = ". In a finite model, within returns None" if missing == ["within"] else ""
@@ -68,6 +71,6 @@ def _constants(module: ModuleType, text: str | None) -> Any:
     if meant != text and isinstance(default_constants(module), bool):
         raise ExplorerError(f"invalid --constants: {text} would be a string, which is true; write {meant}")
     try:
-        return Vocabulary(module).value(text)
+        return Vocabulary(module).value(text, default_constants(module))
     except NotationError as error:
         raise ExplorerError(f"invalid --constants: {error}") from None

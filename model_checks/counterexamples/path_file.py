@@ -216,14 +216,15 @@ def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
         return model.constants  # a model file's constants may be of any type
     vocabulary = Vocabulary(model.specification)
     vocabulary.learn_classes(model.constants)
+    present = standard_fields_of(model.constants)
+    examples = {"constants": model.constants, **(present or {})}
     try:
         given = {
-            name: vocabulary.value(value) if isinstance(value, str) else value
+            name: vocabulary.value(value, examples.get(name)) if isinstance(value, str) else value
             for name, value in record.constants.items()
         }
     except NotationError as error:
         raise PathFileError(f"its constants cannot be read: {error}") from None
-    present = standard_fields_of(model.constants)
     if present is None or (given.keys() == {"constants"} and "constants" not in present):
         return given.get("constants")
     unknown = sorted(given.keys() - present.keys())

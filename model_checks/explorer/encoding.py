@@ -58,6 +58,8 @@ def canonical_bytes(value: Any) -> bytes:
         return b"(%b:%b)" % (name, b"".join(map(canonical_bytes, value)))
     if isinstance(value, frozenset):
         return b"{%b}" % b"".join(sorted(map(canonical_bytes, value)))
+    if isinstance(value, frozendict):
+        return b"m{%b}" % b"".join(sorted(map(canonical_bytes, value.items())))
     if isinstance(value, enum.Enum):
         member = value.value if isinstance(value, enum.Flag) and not value.name else value.name
         return b"e%b.%b;%b;" % (kind.__qualname__.encode(), str(member).encode(), kind.__module__.encode())

@@ -2,7 +2,7 @@
 
 The notation is like Python's ``repr``, as in ``Entry(term=2, value=a)`` or ``Role.LEADER``, with these differences:
 
-- Set members are sorted, so the text is the same in every process.
+- Set members are sorted, so the text is the same in every process. So are the keys of a ``frozendict``: ``{a: 1}``.
 - Identifier-like strings are unquoted. Control and direction characters are always quoted and escaped.
 - An ``mtype`` field that repeats the class name is omitted.
 - Actions have no field names, as in ``BecomeLeader(2)``.
@@ -14,6 +14,7 @@ code; only the value classes in the specification's ``Vocabulary`` can be constr
 from __future__ import annotations
 
 import ast
+import copy
 import dataclasses
 import difflib
 import hashlib
@@ -29,6 +30,7 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
+from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import SCALARS, attributes, compared_attributes
 from telegraft.model_checks.explorer.snapshot import member_text, snapshot
 
@@ -157,7 +159,7 @@ def _object_text(value: Any) -> str:
         return member_text(value)
 
     if isinstance(value, Hashable) and isinstance(value, Mapping):
-        return f"{{{', '.join(sorted(f'{text_of(key)}: {text_of(value[key])}' for key in value))}}}"
+        return _map_text(value, text_of)
     if isinstance(value, Hashable) and isinstance(value, Set):
         return text_of(frozenset(value))
     if isinstance(value, Hashable) and isinstance(value, Sequence):
@@ -191,7 +193,13 @@ def text_of(
         return f"({texts[0]},)" if len(value) == 1 else f"({', '.join(texts)})"
     if isinstance(value, frozenset | set):
         return f"{{{', '.join(sorted(text_of(inner, select_fields, other, class_name) for inner in value))}}}"
+    if isinstance(value, frozendict):
+        return _map_text(value, lambda inner: text_of(inner, select_fields, other, class_name))
     return other(value)
+
+
+def _map_text(value: Mapping[Any, Any], text: Callable[[Any], str]) -> str:
+    return f"{{{', '.join(sorted(f'{text(key)}: {text(value[key])}' for key in value))}}}"
 
 
 def _is_word(text: str) -> bool:
@@ -252,7 +260,7 @@ def _plain_parameters(action: Any) -> tuple[Any, ...]:
     """Return the parameters of an action that is not a record. A bare value, such as 3, is its own parameter."""
     if isinstance(action, tuple) and action and isinstance(action[0], str | Enum):
         return action[1:]
-    return (action,) if type(action) in (int, bool, float, bytes, tuple, frozenset) else ()
+    return (action,) if type(action) in (int, bool, float, bytes, tuple, frozenset, *MAP_TYPES) else ()
 
 
 def _positional_field(fields: Mapping[str, Any]) -> str | None:
@@ -305,6 +313,8 @@ class Vocabulary:
         if fields is not None:
             self._classes.setdefault(type(value).__name__, type(value))
             value = tuple(fields.values())
+        elif isinstance(value, MAP_TYPES):
+            value = tuple(value.items())
         if isinstance(value, tuple | frozenset):
             for inner in value:
                 self.learn_classes(inner)
@@ -312,9 +322,12 @@ class Vocabulary:
     def action_names(self) -> list[str]:
         return sorted(self._names.union(self._actions))
 
-    def value(self, text: str) -> Any:
-        """Return the specification value that ``text`` denotes. Raises ``NotationError`` if the text is invalid."""
-        return self._read(_parse(text), text)
+    def value(self, text: str, example: Any = None) -> Any:
+        """Return the specification value that ``text`` denotes. Raises ``NotationError`` if the text is invalid.
+
+        ``{}`` is a map where the ``example`` has one, and otherwise a set.
+        """
+        return _with_empty_maps(self._read(_parse(text), text), example)
 
     def call(self, text: str) -> tuple[str, tuple[Any, ...], dict[str, Any]]:
         """Return the name, positional arguments and named arguments in an action's text. Raises ``NotationError``."""
@@ -339,7 +352,7 @@ class Vocabulary:
             parameter = keyword_name or (parameters[position] if position < len(parameters) else None)
             if parameter is None or parameter not in parameters or parameter in values:
                 raise NotationError(usage_of(example))
-            values[parameter] = self._read(node, text)
+            values[parameter] = _with_empty_maps(self._read(node, text), action_parameters(example)[parameter])
         if len(values) != len(parameters):
             raise NotationError(usage_of(example))
         built = with_parameters(example, [values[parameter] for parameter in parameters])
@@ -398,6 +411,17 @@ class Vocabulary:
                     raise NotationError(f"{_source(node, text)} is not a set of plain values") from error
             case ast.Dict(keys=[]):
                 return frozenset()
+            case ast.Dict(keys=keys, values=values) if all(keys):
+                pairs = zip(filter(None, keys), values, strict=True)
+                try:
+                    return frozendict((self._read(key, text), self._read(inner, text)) for key, inner in pairs)
+                except TypeError as error:
+                    raise NotationError(f"{_source(node, text)} has a key that is not a plain value") from error
+            case ast.Call(func=ast.Name(id="frozendict"), args=[] | [ast.Dict()] as given, keywords=named) if all(
+                each.arg for each in named
+            ):
+                items = frozendict(*(self._read(each, text) for each in given))
+                return items | {each.arg: self._read(each.value, text) for each in named}
 
             case ast.Attribute(value=ast.Name(id=name), attr=member):
                 found = self._classes.get(name)
@@ -420,6 +444,24 @@ class Vocabulary:
             return found(*(self._read(inner, text) for inner in positional), **given)
         except (TypeError, ValueError) as error:
             raise NotationError(f"{name}: {str(error).partition(' ')[2] or error}") from error
+
+
+def _with_empty_maps(value: Any, example: Any) -> Any:
+    """Return a parsed value with an empty map for each empty set in whose place the example has a map."""
+    if isinstance(example, MAP_TYPES) and value == frozenset():
+        return frozendict()
+    if isinstance(example, MAP_TYPES) and isinstance(value, MAP_TYPES):
+        first = next(iter(example.values()), None)
+        return frozendict({key: _with_empty_maps(inner, example.get(key, first)) for key, inner in value.items()})
+    if type(value) is not type(example):
+        return value
+    if type(value) is tuple and len(value) == len(example):
+        return tuple(map(_with_empty_maps, value, example))
+
+    fields = standard_fields_of(value) or {}
+    read = {name: _with_empty_maps(inner, getattr(example, name)) for name, inner in fields.items()}
+    changed = {name: inner for name, inner in read.items() if inner != fields[name]}
+    return copy.replace(value, **changed) if changed else value
 
 
 def _classes_in(module: ModuleType) -> list[type]:

@@ -11,6 +11,7 @@ from functools import cached_property
 from itertools import count
 from typing import Any
 
+from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import SCALARS, attributes, compared_attributes
 
 MAX_SNAPSHOT_PARTS = 10_000
@@ -22,6 +23,7 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
 
     Unlike ``repr``, it looks into ordinary objects and does not depend on the hash seed. Unless ``uncompared``, it
     omits what may be a cache: private attributes, and the fields of a dataclass that have ``compare=False``.
+    It also sorts the keys of a map, whose order ``==`` ignores.
     """
     parts = count()
 
@@ -46,7 +48,8 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
         if isinstance(part, Set):
             return "{" + ", ".join(sorted([text(each, outer) for each in part])) + "}"
         if isinstance(part, Mapping):
-            return "{" + ", ".join(sorted(f"{text(key, outer)}: {text(part[key], outer)}" for key in part)) + "}"
+            pairs = [f"{text(key, outer)}: {text(part[key], outer)}" for key in part]
+            return "{" + ", ".join(pairs if uncompared and isinstance(part, MAP_TYPES) else sorted(pairs)) + "}"
 
         if isinstance(part, tuple):
             named = list(zip(kind._fields, part, strict=True))

@@ -13,9 +13,9 @@ from enum import Enum, Flag
 from functools import lru_cache
 from itertools import repeat
 from math import isfinite
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from linearizability.values.maps import MAP_TYPES
 from telegraft.model_checks.explorer.notation import fields_of, object_fields, text_of
 
 ANY = "_"
@@ -109,12 +109,12 @@ def matches(logged: Any, value: Any, unnamed: list[Unnamed] | None = None) -> bo
         return bool(logged == value)
     if isinstance(value, Sequence | Set | Mapping):
         return _matches_collection(logged, value, unnamed)
-    if isinstance(logged, dict) and (fields := object_fields(value)):
+    if isinstance(logged, MAP_TYPES) and (fields := object_fields(value)):
         return _matches_record(logged, value, fields, unnamed)
     return bool(logged == value) or logged == as_logged(value)
 
 
-def as_logged(value: Any, names: Mapping[type, str] = MappingProxyType({})) -> Any:
+def as_logged(value: Any, names: Mapping[type, str] = frozendict()) -> Any:
     """Return the JSON value that ``matches`` a value of the model, and is the same in every process.
 
     Only the classes in ``names`` are named.
@@ -154,7 +154,7 @@ def _order(element: tuple[str, Any]) -> tuple[str, str]:
 def matches_fields(logged: Mapping[str, Any], fields: Mapping[str, Any], unnamed: list[Unnamed] | None = None) -> bool:
     """Return whether each logged field exists and has its value."""
     for key, inner in logged.items():
-        name = resolve(key, fields)
+        name = resolve(key, fields) if isinstance(key, str) else None  # the text of an action may have any map
         if name is None or not matches(inner, fields[name], unnamed):
             return False
     return True
@@ -180,7 +180,7 @@ def _member(logged: Any, kind: type[Enum]) -> Enum | None:
 
 
 def _matches_record(logged: Any, record: Any, fields: Mapping[str, Any], unnamed: list[Unnamed] | None) -> bool:
-    if isinstance(logged, dict):
+    if isinstance(logged, MAP_TYPES):
         return _matches_object(logged, type(record), fields, unnamed)
     if (written := fields_of(logged)) is not None:  # the text of an action has only the short name of a class
         return _matches_object({**written, class_key(fields): type(logged).__name__}, type(record), fields, unnamed)
@@ -193,7 +193,7 @@ def _matches_record(logged: Any, record: Any, fields: Mapping[str, Any], unnamed
 
 
 def _matches_object(
-    logged: dict[str, Any], kind: type, fields: Mapping[str, Any], unnamed: list[Unnamed] | None
+    logged: Mapping[str, Any], kind: type, fields: Mapping[str, Any], unnamed: list[Unnamed] | None
 ) -> bool:
     key = class_key(fields)
     given = {name: inner for name, inner in logged.items() if name != key}
@@ -209,8 +209,9 @@ def _matches_collection(logged: Any, value: Collection[Any], unnamed: list[Unnam
         return not value
 
     elements = list(value.items() if isinstance(value, Mapping) else value)
-    if isinstance(logged, dict):
-        if elements and all(isinstance(each, tuple) and len(each) == 2 for each in elements):
+    if isinstance(logged, MAP_TYPES):
+        has_pairs = bool(elements) and all(isinstance(each, tuple) and len(each) == 2 for each in elements)
+        if has_pairs or isinstance(value, Mapping):
             return _matches_in_any_order(list(logged.items()), elements, unnamed)
         members = _set_members(logged)
         return members is not None and _matches_in_any_order(members, elements, unnamed)
@@ -219,7 +220,7 @@ def _matches_collection(logged: Any, value: Collection[Any], unnamed: list[Unnam
     return isinstance(logged, list | tuple | frozenset) and _matches_in_any_order(list(logged), elements, unnamed)
 
 
-def _set_members(logged: dict[str, Any]) -> list[str] | None:
+def _set_members(logged: Mapping[str, Any]) -> list[str] | None:
     """Return the members of a set that is written as Go's ``map[T]bool`` or ``map[T]struct{}``, or None."""
     if not all(isinstance(mark, bool) or mark == {} for mark in logged.values()):
         return None
@@ -275,12 +276,15 @@ def converted(logged: Any, example: Any) -> Any:
     if isinstance(example, bool) and logged in ("true", "false"):
         return logged == "true"
 
-    if (fields := fields_of(example)) is not None and isinstance(logged, dict | list):
-        pairs = logged.items() if isinstance(logged, dict) else zip(fields, logged, strict=False)
-        given = {resolve(key, fields): inner for key, inner in pairs}
+    if (fields := fields_of(example)) is not None and isinstance(logged, (*MAP_TYPES, list)):
+        pairs = logged.items() if isinstance(logged, MAP_TYPES) else zip(fields, logged, strict=False)
+        given = {resolve(str(key), fields): inner for key, inner in pairs}
         return type(example)(**{name: converted(given.get(name, ANY), inner) for name, inner in fields.items()})
 
-    if isinstance(example, frozenset) and isinstance(logged, dict):
+    if isinstance(example, MAP_TYPES) and isinstance(logged, MAP_TYPES):
+        item = next(iter(example.items()), None)
+        return frozendict(converted(each, item) for each in logged.items())
+    if isinstance(example, frozenset) and isinstance(logged, MAP_TYPES):
         logged = _set_members(logged) or list(logged.items())
     if type(logged) not in (list, tuple):
         return logged

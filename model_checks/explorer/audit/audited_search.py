@@ -66,8 +66,8 @@ HASHED_DEPTH = 8
 """A limit, because the fields of a class with its own ``__hash__`` may form a cycle."""
 
 
-def _has_stale_tuple(values: Sequence[Any]) -> bool:
-    """Return whether a tuple in the values hashes unlike its copy. A tuple keeps its first hash, which hides a change.
+def _has_stale_hash(values: Sequence[Any]) -> bool:
+    """Return whether a tuple or map in the values hashes unlike its copy. Both keep their first hash, hiding a change.
 
     All stored states pass through here, so each depth is handled by built-in functions.
     """
@@ -76,7 +76,12 @@ def _has_stale_tuple(values: Sequence[Any]) -> bool:
         if any(map(ne, map(tuple.__hash__, tuples), map(hash, map(tuple, map(tuple.__iter__, tuples))))):
             return True
 
+        maps = list(filter(frozendict.__instancecheck__, values))
+        if any(map(ne, map(frozendict.__hash__, maps), map(hash, map(frozendict, map(frozendict.items, maps))))):
+            return True
+
         parts = list(chain.from_iterable(map(tuple.__iter__, tuples)))
+        parts += chain.from_iterable(map(frozendict.values, maps))
         for kind in filter(is_dataclass, set(map(type, values))):
             if kind.__hash__ is not object.__hash__:
                 names = [field.name for field in fields(kind) if (field.compare if field.hash is None else field.hash)]
@@ -205,8 +210,8 @@ class AuditedSearch:
             return
         with suppress(*MODEL_ERRORS):
             changed = list(filterfalse(search.seen.__contains__, search.seen))
-            for keys in filter(_has_stale_tuple, batched(search.seen, HASHED_AT_ONCE, strict=False)):
-                changed += (key for key in keys if _has_stale_tuple([key]))
+            for keys in filter(_has_stale_hash, batched(search.seen, HASHED_AT_ONCE, strict=False)):
+                changed += (key for key in keys if _has_stale_hash([key]))
             if text := min(map(snapshot, map(search.system.decode, changed)), default=""):
                 self.audit.note("erratic", Mistake(f"a step {IN_PLACE}", (f"after: {text}",), is_erratic=True))
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import inspect
 import linecache
 import sys
-from types import FunctionType, ModuleType
+from contextlib import suppress
+from types import FunctionType, LazyImportType, ModuleType
 from typing import Any
 
 from telegraft.model_checks.explorer.callbacks import FUNCTIONS
@@ -30,16 +31,36 @@ def defining_namespaces(specification: Any) -> list[Namespace]:
 
 
 def model_namespaces(specification: Any) -> list[Namespace]:
-    """Return the modules of a model's functions, and the user's modules that those import from, at any depth."""
+    """Return the modules of a model's functions, and the user's modules that those import from, at any depth.
+
+    Their lazy imports are resolved on the way.
+    """
     pending = defining_namespaces(specification)
     found: dict[int, Namespace] = {}
     for namespace in pending:  # grows while it is read
         if id(namespace) not in found:
             found[id(namespace)] = namespace
+            _resolve_lazy_imports(namespace)
             origins = {_module_name(value) for value in list(namespace.values())} - {namespace.get("__name__")}
             names = sorted(name for name in origins if name in sys.modules and is_users_package(name.partition(".")[0]))
             pending += [vars(sys.modules[name]) for name in names]
     return list(found.values())
+
+
+def _resolve_lazy_imports(namespace: Namespace) -> None:
+    """An import that fails stays lazy. The model may never use it, and otherwise gets the exception then."""
+    for name, value in list(namespace.items()):
+        if type(value) is LazyImportType:
+            with suppress(Exception, SystemExit):
+                namespace[name] = value.resolve()
+
+    # ``lazy import package.module`` binds only the package, which loads the module at its first use.
+    package = sys.modules.get(namespace.get("__name__", ""))
+    prefix = f"{namespace.get('__name__')}."
+    for name in sorted(sys.lazy_modules) if "__path__" in namespace else ():
+        if name.startswith(prefix):
+            with suppress(Exception, SystemExit):
+                getattr(package, name.removeprefix(prefix).partition(".")[0])
 
 
 def source_of(namespace: Namespace, file: str | None = None) -> str:

@@ -14,6 +14,7 @@ from itertools import islice
 from types import CodeType, FunctionType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any
 
+from linearizability.values.maps import MAP_TYPES
 from telegraft.model_checks.explorer.audit.loop_variables import outer_variables
 from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.model_code import Namespace, model_functions
@@ -126,7 +127,7 @@ def _inner_values(name: str, value: Any, own_modules: set[int]) -> list[tuple[st
         return [(name, value.fget)]
     if kind is partial:
         return [(name, value.func), *(("args", each) for each in value.args), *value.keywords.items()]
-    if kind is dict:
+    if kind in MAP_TYPES:
         return [(name or key, inner) for key, inner in islice(value.items(), MAX_ELEMENTS)]
     if kind in (tuple, list):
         return [(name, inner) for inner in value[:MAX_ELEMENTS]]

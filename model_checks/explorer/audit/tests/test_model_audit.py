@@ -260,7 +260,7 @@ def properties(c):
     assert (result.verdict, result.violated, len(result.warnings)) == ("invalid", "low", 1)
 
 
-@pytest.mark.parametrize("wrapped", ["({},)", "Holder(({},))"])
+@pytest.mark.parametrize("wrapped", ["({},)", "Holder(({},))", "frozendict({{0: {}}})"])
 def test_change_in_place_shows_inside_a_tuple_that_keeps_its_hash(wrapped):
     text = f"""
 import dataclasses
