@@ -16,14 +16,23 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from enum import Enum, Flag
 from typing import Any, TypeAlias
 
+from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import SCALARS
 from telegraft.model_checks.conformance.program_logs.logged_step import logged_arguments
-from telegraft.model_checks.conformance.program_logs.values import Unnamed, class_names, matches, record_fields
+from telegraft.model_checks.conformance.program_logs.values import (
+    Unnamed,
+    class_names,
+    folded,
+    matches,
+    record_fields,
+    resolve,
+)
 from telegraft.model_checks.explorer.notation import action_name, defaults_of, fields_of
 
 Part: TypeAlias = tuple[Any, Mapping[str, Any] | None]
 """A value, and its fields if it is a record."""
 
+PLAIN_COLLECTIONS = (tuple, frozenset, *MAP_TYPES)
 WITHOUT_PARTS = (Enum, str, bytes, UserString, range)
 
 
@@ -31,7 +40,7 @@ class SimilarClasses:
     """The records and enums in some states and actions of a model."""
 
     def __init__(self, states: Iterable[Any], actions: Iterable[Any]) -> None:
-        self._fields: dict[type, frozenset[str]] = {}
+        self._fields: dict[type, tuple[str, ...]] = {}
         self._tags: dict[type, dict[str, Any]] = {}
         self._members: dict[type, set[Enum]] = defaultdict(set)
         self._rivals: dict[type, set[type]] = defaultdict(set)  # the classes that share a place with it
@@ -53,7 +62,7 @@ class SimilarClasses:
 
     def names(self) -> dict[type, str]:
         """Return a name for each class whose values would look like those of another, even with all their fields."""
-        similar = (kind for kind, rivals in self._rivals.items() if any(self._look_alike(kind, r) for r in rivals))
+        similar = (kind for kind in self._rivals if any(map(self.also_fitting, self._as_saved(kind))))
         return {kind: self.name_of(kind) for kind in similar}
 
     def name_of(self, kind: type) -> str:
@@ -70,9 +79,9 @@ class SimilarClasses:
         if kind in self._fields:
             return
         for other, names in self._fields.items():
-            if names == frozenset(fields) and other is not kind:
+            if set(map(folded, names)) == set(map(folded, fields)):
                 self._rivals[other].add(kind)
-        self._fields[kind] = frozenset(fields)
+        self._fields[kind] = tuple(fields)
         self._tags[kind] = {name: value for name, value in defaults_of(kind).items() if isinstance(value, str | Enum)}
 
     def _meet(self, parts: Iterable[Part]) -> None:
@@ -95,7 +104,7 @@ class SimilarClasses:
     def _note_record(self, kind: type, fields: Mapping[str, Any]) -> None:
         if kind not in self._fields:
             defaults = defaults_of(kind)
-            self._fields[kind] = frozenset(fields)
+            self._fields[kind] = tuple(fields)
             self._tags[kind] = {
                 name: value
                 for name, value in fields.items()
@@ -104,12 +113,11 @@ class SimilarClasses:
         elif tags := self._tags[kind]:
             self._tags[kind] = {name: value for name, value in tags.items() if fields.get(name) == value}
 
-    def _look_alike(self, kind: type, rival: type) -> bool:
+    def _as_saved(self, kind: type) -> list[Unnamed]:
+        """Return the ways in which a saved run writes a class without its name."""
         if kind in self._members:
-            own = {member.name for member in self._members[kind]}
-            return any(member.name in own for member in self._members.get(rival, ()))
-        fields = self._fields[kind]
-        return fields == self._fields.get(rival) and not self._has_other_tag(kind, rival, fields)
+            return [Unnamed(kind, member=member.name) for member in self._members[kind]]
+        return [Unnamed(kind, frozenset(self._fields[kind]))]
 
     def _fits(self, unnamed: Unnamed, rival: type) -> bool:
         kind = unnamed.kind
@@ -121,17 +129,20 @@ class SimilarClasses:
         own = self._fields[kind]
         theirs = self._fields[rival]
         if unnamed.fields is None:
-            return len(own) == len(theirs) and not self._has_other_tag(kind, rival, own)
+            return len(own) == len(theirs) and not self._has_other_tag(kind, rival, zip(own, theirs, strict=True))
 
         # An object with all fields of its class is taken to be complete, so ``{}`` is ``Idle()`` and not ``Busy(job)``.
-        has_fields = theirs == own if unnamed.fields == own else unnamed.fields <= theirs
-        return has_fields and not self._has_other_tag(kind, rival, unnamed.fields)
+        if unnamed.fields == set(own) and len(own) != len(theirs):
+            return False
+        pairs = [(name, other) for name in unnamed.fields if (other := resolve(name, theirs)) is not None]
+        return len(pairs) == len(unnamed.fields) and not self._has_other_tag(kind, rival, pairs)
 
-    def _has_other_tag(self, kind: type, rival: type, fields: Iterable[str]) -> bool:
+    def _has_other_tag(self, kind: type, rival: type, pairs: Iterable[tuple[str, str]]) -> bool:
+        """Each pair has the two fields, one of each class, that a logged value would stand for."""
         own = self._tags[kind]
         theirs = self._tags[rival]
-        shared = (name for name in fields if name in own and name in theirs)
-        return any(_spelling(own[name]) != _spelling(theirs[name]) for name in shared)
+        tags = ((own[name], theirs[other]) for name, other in pairs if name in own and other in theirs)
+        return any(_spelling(one) != _spelling(other) for one, other in tags)
 
 
 def _spelling(tag: Any) -> Any:
@@ -147,7 +158,7 @@ def _grouped(values: Iterable[Any], key: Callable[[Any], Hashable]) -> list[list
 
 def _with_fields(values: Iterable[Any]) -> list[Part]:
     """Plain collections are the most common values, and ruling out every kind of record would take long."""
-    return [(value, None if type(value) in (tuple, frozenset, dict) else record_fields(value)) for value in values]
+    return [(value, None if type(value) in PLAIN_COLLECTIONS else record_fields(value)) for value in values]
 
 
 def _inner_places(parts: Iterable[Part]) -> Iterator[list[Any]]:

@@ -62,12 +62,23 @@ class UnnamedClasses:
             return similar
 
         # In a large model, ``Aborted`` may first occur far from the start, and never in the log of a wrong program.
-        for kind in list(getattr(self._instance.specification, "__dict__", {}).values()):
-            if not isinstance(kind, type) or isinstance(self._instance.constants, kind) or type.__subclasses__(kind):
-                continue
-            if (fields := field_names(kind)) is not None:
+        for kind in _classes_of(self._instance.specification):
+            fields = None if type.__subclasses__(kind) else field_names(kind)
+            if fields is not None and not isinstance(self._instance.constants, kind):
                 similar.assume_anywhere(kind, fields)
         return similar
+
+
+def _classes_of(specification: Any) -> list[type]:
+    """Return the classes of a model's file, and those inside them."""
+    found: dict[type, None] = {}
+    scopes = [specification]
+    for scope in scopes:  # grows while it is read
+        for member in list(getattr(scope, "__dict__", {}).values()):
+            if isinstance(member, type) and member not in found:
+                found[member] = None
+                scopes.append(member)
+    return list(found)
 
 
 def _gap(similar: SimilarClasses, kind: type, rivals: Iterable[type]) -> str:
