@@ -102,6 +102,7 @@ def test_an_excuse_is_unknown_outside_the_run_folder_of_an_early_release(tmp_pat
     result = check(chat_model(), operations)
     assert result.verdict == "unknown"
     assert excuses.OLD_DELETION in result.reason
+    assert check(chat_model(), operations, fast=False).verdict == "unknown"
 
     if params is not None:
         (tmp_path / "params.json").write_text(json.dumps(params))
