@@ -18,7 +18,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, Literal, Self, TypeAlias, TypeVar
@@ -87,6 +87,20 @@ class Failure(Message):
         return failure
 
 
+@dataclass
+class Stops:
+    """Tells whether a node has run without a break. Its copies share it, since they take its place."""
+
+    count: int = 0
+    is_down: bool = False  # from the signal of a stop, which the server may outlive for a while
+
+    def watch(self) -> Callable[[], bool]:
+        """Return a function that says whether the node has been down at any time since this call."""
+        was_down = self.is_down
+        before = self.count
+        return lambda: was_down or self.count != before
+
+
 class SupervisedNode:
     """The processes of one node, and the handles with which faults break its disk and its clock.
 
@@ -116,6 +130,7 @@ class SupervisedNode:
         self.start_advice = ""  # ends the message about a command that cannot be started
         self.exit_advice = ""  # ends the message about an exit that nothing else explains
         self.starts = 0
+        self.stops = Stops()
         self.stop_signal = StopSignal()
         self.shutdowns: list[set[str]] = []  # for each ``shut_down``, the servers that outlived their launcher
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
@@ -200,6 +215,9 @@ class SupervisedNode:
     @state.setter
     def state(self, state: NodeState) -> None:
         self._state = state
+        self.stops.is_down = state == "down"
+        if self.stops.is_down:
+            self.stops.count += 1
         if self.restart_policy is not None:
             self.restart_policy.note_state(is_up=state == "up")
         if self.step_log is not None:

@@ -81,6 +81,9 @@ class ResponseReader:
             elif type(event) is h11.EndOfMessage:
                 assert self._head is not None
                 return Response(self._head.status_code, bytes(self._body), bool(data), self._head.headers)
+            elif event is h11.PAUSED:  # after a 2xx to CONNECT, what follows the head belongs to a tunnel
+                assert self._head is not None
+                return Response(self._head.status_code, b"", fields=self._head.headers)
 
         # The call may time out before that much has arrived.
         if has_new_head and self._head and int(dict(self._head.headers).get(b"content-length", 0)) > MAX_REPLY_BYTES:

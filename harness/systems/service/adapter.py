@@ -14,7 +14,7 @@ from typing import Any, ClassVar, TypeAlias
 import trio
 
 from telegraft.harness.cluster.network.direct_stream import connect
-from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.node import Stops, SupervisedNode
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
@@ -138,6 +138,7 @@ class DescribedService(System):
         self._clients: list[Client] = []
         self._idle: dict[str, list[Client]] = defaultdict(list)  # by host
         self._claimants: list[int] = []  # the nodes that say that they lead, the newest last
+        self._stops: dict[int, Stops] = defaultdict(Stops)  # by node
         self.statuses = SeenStatuses()
         self.plain_paths = PlainPaths()
         self._has_seen_follower = False
@@ -190,6 +191,7 @@ class DescribedService(System):
 
     def supervised_node(self, site: Site) -> SupervisedNode:
         node = super().supervised_node(site)
+        node.stops = self._stops[site.node]
         if self.program_of(site).keys.restart:
             node.restart_policy = RestartPolicy()
         elif self.description.tier:
@@ -316,7 +318,7 @@ class DescribedService(System):
             )
             client = ClientProgram(settings, host)
         else:
-            client = HttpClient(description.http, host, description.port, self.statuses)
+            client = HttpClient(description.http, host, description.port, self.statuses, self._stops[site.node])
         self._clients.append(client)
         return client
 

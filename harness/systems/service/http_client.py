@@ -11,6 +11,7 @@ from typing import Any
 
 import httpx2
 
+from telegraft.harness.cluster.node import Stops
 from telegraft.harness.message import one_line
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.http_response import Response
@@ -47,12 +48,15 @@ class SeenStatuses:
 class HttpClient:
     """A client of one node. It follows no redirects."""
 
-    def __init__(self, operations: Mapping[str, HttpOperation], host: str, port: int, statuses: SeenStatuses) -> None:
+    def __init__(
+        self, operations: Mapping[str, HttpOperation], host: str, port: int, statuses: SeenStatuses, stops: Stops
+    ) -> None:
         self.host = host
         self._operations = operations
         self._url = f"http://{host}:{port}"
         self._pool = HttpPool()
         self._statuses = statuses
+        self._stops = stops
 
     async def prepare(self) -> None:
         """Do nothing: the pool connects when it must."""
@@ -61,12 +65,15 @@ class HttpClient:
         operation = self._operations[f]
         method, path, headers, body = operation.template.fill(request_values(f, key, value))
 
+        has_stopped = self._stops.watch()
         try:
             response = await self._pool.request(method, self._url, path, headers, body, deadline=math.inf)
         except httpx2.ConnectError as error:
             raise NotConnected(str(error)) from error
         except httpx2.TransportError as error:
             raise UnknownOutcome(str(error)) from error
+        if not response.has_length and has_stopped():  # a part of a number is a number too, so parsing cannot tell
+            raise UnknownOutcome("the response has no Content-Length, and the stop of its node may have cut it off")
         self._statuses.note(f, operation, response.status)
         return interpret(f, operation, response)
 

@@ -23,6 +23,8 @@ PIECE = b"x" * 2**16
         ("PUT", b"HTTP/1.1 103 X\r\n\r\nHTTP/1.1 204\r\n\r\n", (204, b""), True),
         ("HEAD", b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n", (200, b""), False),
         ("HEAD", CHUNKED, (200, b""), False),
+        ("CONNECT", UNFRAMED, (200, b""), False),
+        ("CONNECT", b"HTTP/1.1 405 X\r\n" + LENGTH + b"no", (405, b"no"), True),
     ],
 )
 def test_response_ends_with_its_last_byte(method, data, expected, may_reuse):
@@ -38,6 +40,16 @@ def test_response_without_a_length_ends_with_its_connection():
     assert reader.add(UNFRAMED + b"17") is None
     assert reader.add(b"")[:3] == (200, b"17", False)
     assert not reader.may_reuse_connection
+
+
+def test_bytes_of_a_tunnel_are_no_body():
+    assert ResponseReader("CONNECT").add(UNFRAMED + b"tunnel")[:2] == (200, b"")
+
+
+@pytest.mark.parametrize("method", ["GET", "CONNECT"])
+def test_switch_of_protocols_is_no_response(method):
+    with pytest.raises(InvalidResponse):
+        ResponseReader(method).add(b"HTTP/1.1 101 X\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\nframe")
 
 
 def test_connection_with_a_second_response_is_not_reused():
