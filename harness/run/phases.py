@@ -28,8 +28,8 @@ import os
 import signal
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
@@ -92,6 +92,9 @@ FAILURES_SHOWN_AFTER = 10
 
 STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
+
+SIGNAL_GRACE_S = 2.0
+"""How long a user's command or method may go on after a signal, if it is part of a fault. It may be healing one."""
 
 
 class NoNodeLeft(NodeFailed):
@@ -186,6 +189,7 @@ class Run(ABC, Generic[C]):
         self._kills_s: list[float] = []
         self._faults_deadline_s = math.inf  # on trio's clock
         self._scope = trio.CancelScope()  # the phase that a signal cancels
+        self._user_calls: set[trio.CancelScope] = set()  # see ``ending_after_signal``
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
     @property
@@ -675,6 +679,18 @@ class Run(ABC, Generic[C]):
                 self.interrupted = True
                 self._note("interrupted: stopping")
                 self._scope.cancel()
+                for call in self._user_calls:
+                    call.deadline = min(call.deadline, trio.current_time() + SIGNAL_GRACE_S)
+
+    @contextmanager
+    def ending_after_signal(self) -> Iterator[trio.CancelScope]:
+        """Cancel the block soon after a signal, even if a fault shields it from the end of the phase."""
+        with trio.move_on_after(SIGNAL_GRACE_S if self.interrupted else math.inf) as call:
+            self._user_calls.add(call)
+            try:
+                yield call
+            finally:
+                self._user_calls.remove(call)
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
         text, color = (description, FAULT_COLOR) if started else (f"healed: {description}", HEALED_COLOR)

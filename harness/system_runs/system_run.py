@@ -346,7 +346,7 @@ class SystemRun(Run[SystemCluster]):
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
         words = words_of(self.system)
         last = f"{words.of(method)} did not finish within {self.system.patience_s:g} s; {words.longer('patience_s')}"
-        with self.machine.move_on_after(self.system.patience_s):
+        with self.ending_after_signal() as signal_limit, self.machine.move_on_after(self.system.patience_s):
             while True:
                 answer, error = await _query(getattr(self.system, method), cluster.sites[node])
                 if error is None and (answer or not poll):
@@ -355,6 +355,8 @@ class SystemRun(Run[SystemCluster]):
                 if not poll or (cluster.nodes[node].crashed and not cluster.nodes[node].may_exit):
                     break
                 await trio.sleep(POLL_S)
+        if signal_limit.cancelled_caught:
+            raise FaultMissed(f"{words.of(method)} was ended, because the run was interrupted")
         raise FaultMissed(last)
 
     @asynccontextmanager
