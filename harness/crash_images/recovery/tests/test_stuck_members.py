@@ -1,6 +1,7 @@
 """A member that stays up is blamed only if it is stuck, its peers serve, and nothing but a crash explains it."""
 
 import math
+import random
 import time
 from types import SimpleNamespace
 
@@ -287,3 +288,72 @@ async def test_a_node_that_has_exited_is_started_again_while_its_peers_run(crash
     await check.run.restarts.start_again(check.cluster, ())
     assert peers == ["up"]
     assert check.cluster.nodes[4].starts == 3
+
+
+BEHAVIORS = {
+    "stuck": stuck_if_marked,
+    "refuses to be empty": lambda node: EXITS if "control" in node.log_path.name else stuck_if_marked(node),
+    "serves late": lambda node: 0.5 if node.has("mark") else 0,
+    "a restart helps": lambda node: NEVER if node.starts == 2 else 0,
+    "exits later": lambda node: EXITS if node.starts == 3 else stuck_if_marked(node),
+    "never restarts": lambda node: NEVER if node.starts > 1 else 0,
+    "damaged": stuck_if_marked,
+    "hit by a full disk": stuck_if_marked,
+}
+"""How a member that was killed may behave. A peer that was not may also be one that never restarts."""
+
+EXCUSED = ("damaged", "hit by a full disk")
+
+
+def members_to_blame(size, victims, peers):
+    """The oracle. ``victims`` and ``peers`` say how each member behaves."""
+    serving = [number for number, kind in peers.items() if kind in ("healthy", "never restarts")]
+    if 2 * len(serving) <= size and (size, len(serving)) != (2, 1):
+        return []
+    restart = [peers[number] == "healthy" for number in serving]
+    has_proof = {"stuck": restart[0], "refuses to be empty": all(restart)}
+    return [number for number, kind in sorted(victims.items()) if has_proof.get(kind)]
+
+
+def draw_members(size, rng):
+    """The victims are mostly the largest minority, or one more or less."""
+    count = min(max((size - 1) // 2 + rng.choice([-1, 0, 0, 0, 1]), 1), size)
+    kinds = [*BEHAVIORS, "stuck", "stuck", "stuck", "refuses to be empty"]
+    victims = {number: rng.choice(kinds) for number in rng.sample(range(1, size + 1), count)}
+    peers = {number: "healthy" for number in range(1, size + 1) if number not in victims}
+    if peers and rng.random() < 0.5:
+        peers[rng.choice([*peers])] = rng.choice(["never restarts", "never restarts", "down", "silent"])
+    return victims, peers
+
+
+def clusters():
+    rng = random.Random(1)
+    for size in (1, 2, 3, 4, 5, 6, 7):
+        for _ in range(2 * size):
+            yield size, *draw_members(size, rng)
+
+    # Any one of several stuck members may have an excuse, and any one peer may fail its control.
+    healthy = dict.fromkeys((2, 3, 5), "healthy")
+    for other in BEHAVIORS:
+        yield 5, {1: other, 4: "stuck"}, healthy
+        yield 5, {1: "stuck", 4: other}, healthy
+    for peer in healthy:
+        yield 5, {1: "refuses to be empty", 4: "stuck"}, healthy | {peer: "never restarts"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("size", "victims", "peers"), list(clusters()))
+async def test_exactly_the_members_with_full_evidence_are_blamed(size, victims, peers, crashed, autojump_clock):
+    kinds = victims | peers
+    check = await crashed(lambda node: BEHAVIORS.get(kinds[node.node_id], stuck_if_marked)(node), victims, size)
+    for number, kind in kinds.items():
+        node = check.cluster.nodes[number]
+        node.may_exit = kind == "damaged"
+        if kind == "hit by a full disk":
+            check.run.recorder.nemesis("disk-full", {"phase": "start", "nodes": [number], "description": "disk"})
+        elif kind == "down":
+            node.state = "down"
+        elif kind == "silent":
+            node.ready_s = NEVER
+    assert await blamed(check) == members_to_blame(size, victims, peers)
+    assert all(check.cluster.nodes[number].state == "up" for number, kind in victims.items() if kind in EXCUSED)
