@@ -14,6 +14,7 @@ class Removal(NamedTuple):
     action: str
     node: int
     began_s: float  # when the command began
+    others: int = 0  # how many other members may have lacked data then
 
 
 @dataclass
@@ -29,5 +30,8 @@ class ActionLog:
     """The actions whose ``while_down`` has changed any file of a member."""
     unsettled: set[int] = field(default_factory=set)
     """The members that have not caught up since an action removed their files, or broke off. They may refuse to run."""
+    without_copy: set[int] = field(default_factory=set)
+    """The members whose files were removed, until a digest shows that they have the data again. One that forwards its
+    requests serves without it."""
     obstacle: str = ""
     """Why the schedule has ended at an action."""

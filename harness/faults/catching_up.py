@@ -2,6 +2,7 @@
 
 They count as caught up once the cluster is healthy, each has served a client, and the clients have rested for a moment.
 A member that forwards requests serves without the data, so their digests must then be equal too, if they have any.
+Without one, ``ActionLog.without_copy`` confines the loss of files to a minority.
 """
 
 from __future__ import annotations

@@ -206,6 +206,18 @@ def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
     return ((leader, *others) if plan.aim == "leader" else (*others, leader))[: plan.count]
 
 
+def lacking_data(plan: FaultPlan, target: Target) -> list[int]:
+    """Return those nodes of ``plan.order`` whose files are damaged, or were removed and may not be back."""
+    nodes = target.cluster.nodes
+    return [number for number in plan.order if nodes[number].may_exit or number in target.actions.without_copy]
+
+
+def within_minority(planned: tuple[int, ...], plan: FaultPlan, target: Target) -> tuple[int, ...]:
+    """Return victims whose data may be destroyed. Nodes that lack data replace those that would exceed a minority."""
+    allowed = [*dict.fromkeys((*lacking_data(plan, target), *planned))][: (len(plan.order) - 1) // 2]
+    return tuple(sorted(allowed, key=lambda number: number not in planned)[: plan.count])
+
+
 def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
     """Format nodes as ``node 2 (leader)`` or ``nodes 1 and 3``."""
     return list_nodes(nodes, target.topology.names, target.leader())

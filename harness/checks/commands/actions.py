@@ -7,6 +7,7 @@ from contextlib import suppress
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.faults.action_log import Removal
 from telegraft.harness.faults.episodes import becomes_healthy
 from telegraft.harness.faults.families.action import CallAction, DownAction
 from telegraft.harness.faults.family import FaultMissed
@@ -16,9 +17,6 @@ from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
 from telegraft.harness.verdict.warnings import ActionChangedNothing
-
-MIN_MEMBERS = 3
-"""With fewer, no majority is left that has the data of a member."""
 
 MAY_REFUSE = "Its member may rightly refuse to run, since the action has removed its files, or has failed"
 
@@ -52,11 +50,12 @@ class Actions(Check):
                 yield doubts.ActionNeverSucceeded(action=name, detail=log.failures.get(name, ""))
             elif isinstance(self.params.families[name], DownAction) and name not in log.changed_files:
                 yield ActionChangedNothing(action=name)
-        if log.removals and self.params.nodes < MIN_MEMBERS:
-            yield from self._excuse_losses(history)
+        for removal in log.removals:
+            if 2 * (1 + removal.others) >= self.params.nodes:  # no majority is left that has all its data
+                yield from self._excuse_losses(removal, history)
+                return
 
-    def _excuse_losses(self, history: HistoryCheck) -> Found:
-        first = self.run.actions.removals[0]
+    def _excuse_losses(self, first: Removal, history: HistoryCheck) -> Found:
         doubt = doubts.DataRemoved(action=first.action, node=first.node)
         is_earlier = history.at_s is not None and history.at_s < first.began_s
         if not is_earlier:

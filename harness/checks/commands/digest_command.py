@@ -107,7 +107,12 @@ class DigestCommand(ServiceCheck):
     async def _wait_until_equal(self) -> bool:
         patience_s = self.system.patience_s
         comparison = await self.compare(self._members(), quiet_s=patience_s, patience_s=patience_s)
-        return comparison.end is End.EQUAL
+        if comparison.end is not End.EQUAL:
+            return False
+        calls = comparison.sample.calls
+        if all(map(self._is_new, calls.values())):  # a member without any data would print the first output too
+            self.run.actions.without_copy -= calls.keys()
+        return True
 
     async def during_workload(self) -> None:
         for node in cycle(self.cluster.sites if self._first else ()):

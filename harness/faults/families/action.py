@@ -22,7 +22,17 @@ from telegraft.harness.faults.activity import POLL_S
 from telegraft.harness.faults.catching_up import drain
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault, killed_afterwards
 from telegraft.harness.faults.families.rolling_restart import GRACE_S
-from telegraft.harness.faults.family import Family, FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
+from telegraft.harness.faults.family import (
+    Family,
+    FaultMissed,
+    FaultPlan,
+    NodeFamily,
+    Target,
+    Track,
+    format_nodes,
+    lacking_data,
+    within_minority,
+)
 
 CALLS = Track("actions", window_s=4.0, fault_s=(0.1, 0.1))
 """Each action has such a timeline of its own. A call lasts as long as its command."""
@@ -128,9 +138,17 @@ class DownAction(Action):
     variants = (ALONE, AT_ONCE)
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
-        """Prefer a member with damaged files. Together with another that loses its data, it might be a majority."""
+        """Prefer a member with damaged files, and keep those that may lack data a minority.
+
+        Only an action that has succeeded, and has never removed a file, goes to any member.
+        """
         damaged = tuple(number for number in plan.order if target.cluster.nodes[number].may_exit)
-        return damaged[:1] or super().choose(plan, target)
+        planned = damaged[:1] or super().choose(plan, target)
+        log = target.actions
+        if log.successes[self.name] and all(removal.action != self.name for removal in log.removals):
+            return planned
+        # Fewer than three members have no minority, but one of two can still keep its files.
+        return within_minority(planned, plan, target) or (*lacking_data(plan, target), *planned)[:1]
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
         [member] = hit
@@ -153,7 +171,9 @@ class DownAction(Action):
             await self._call(self._declared.while_down, member, target)
         finally:
             if removed := _count_removed(before):
-                log.removals.append(Removal(self.name, member, began_s))
+                others = set(lacking_data(plan, target)) - {member}
+                log.removals.append(Removal(self.name, member, began_s, len(others)))
+                log.without_copy.add(member)
         if _marks(_file_states(node.data_files())) != _marks(before):
             log.changed_files.add(self.name)
         if not removed and not was_unsettled:

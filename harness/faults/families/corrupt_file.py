@@ -29,6 +29,7 @@ from telegraft.harness.faults.family import (
     Target,
     describe_kill,
     format_nodes,
+    within_minority,
 )
 
 BLOCK_BYTES = 2**20
@@ -38,7 +39,7 @@ UNUSED_SPACE = re.compile(bytes(32) + b"+")
 
 
 class DamageFamily(NodeFamily):
-    """Base class of faults that change a killed node's files. All of them share one minority of the nodes."""
+    """Base class of faults that change a killed node's files. They and the actions share one minority of the nodes."""
 
     kills = True
     min_nodes = 3
@@ -49,12 +50,7 @@ class DamageFamily(NodeFamily):
         """Change the files of a node that is down, and describe the change. Return "" if it has no data."""
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
-        """Return the planned victims, with damaged nodes in place of those that would exceed a minority."""
-        nodes = target.cluster.nodes
-        damaged = [number for number in plan.order if nodes[number].may_exit]
-        planned = super().choose(plan, target)
-        allowed = [*dict.fromkeys((*damaged, *planned))][: (len(plan.order) - 1) // 2]
-        return tuple(sorted(allowed, key=lambda number: number not in planned)[: plan.count])
+        return within_minority(super().choose(plan, target), plan, target)
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if not hit:

@@ -36,10 +36,10 @@ PARAMS = system(adapter_faults=DECLARED)
 
 
 class World:
-    """Three members with one file each. A member whose file was removed serves again after ``copy_s``."""
+    """Members with one file each. A member whose file was removed serves again after ``copy_s``."""
 
-    def __init__(self, folder):
-        self.cluster = target().cluster
+    def __init__(self, folder, size=3):
+        self.cluster = target(size).cluster
         self.recorder = Recorder(io.BytesIO(), lanes=1)
         self.target = Target(self.cluster, lambda: 2, call_adapter=self._call, resting=self._resting, patience_s=20)
         self.log = self.target.actions
@@ -76,7 +76,7 @@ class World:
             self.failures[method] -= 1
             raise FaultMissed("refused")
         if method == "wipe":
-            (self._folder / str(node)).unlink()
+            (self._folder / str(node)).unlink(missing_ok=True)
             self.serves_from_s[node] = trio.current_time() + self.copy_s
 
     async def _serve(self):
@@ -127,6 +127,14 @@ async def test_the_stop_waits_for_a_peer_that_lags(world, autojump_clock):
     assert world.events == ["stop at rest", "upgrade without [2]"]
 
 
+@pytest.mark.parametrize("lagging", [1, 3, 4, 5])
+async def test_the_stop_waits_for_each_of_four_peers(lagging, tmp_path, autojump_clock):
+    world = World(tmp_path, size=5)
+    world.serves_from_s[lagging] = trio.current_time() + 8
+    await world.run(plan("upgrade", ALONE, order=(3, 1, 2, 5, 4)))
+    assert world.events == ["stop at rest", "upgrade without [2]"]
+
+
 async def test_the_stop_waits_for_a_call_that_is_running(world, autojump_clock):
     world.command_s = 8
     nemesis = await world.run(plan("compact", "one", index=1, start_ms=500), plan("upgrade", ALONE))
@@ -135,6 +143,11 @@ async def test_the_stop_waits_for_a_call_that_is_running(world, autojump_clock):
 
 
 async def test_two_members_never_lose_their_data_together(world, autojump_clock):
+    async def are_equal():
+        world.log.without_copy.clear()
+        return True
+
+    world.target = replace(world.target, wait_until_equal=are_equal)
     await world.run(plan("wipe", ALONE), plan("wipe", ALONE, index=1, aim="anyone"))
     assert sorted(world.events) == ["stop at rest", "stop at rest", "wipe without [2]", "wipe without [3]"]
 

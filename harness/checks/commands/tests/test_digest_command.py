@@ -7,6 +7,7 @@ import trio
 
 from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.faults.action_log import ActionLog
 from telegraft.harness.report.digest_section import digest_section
 from telegraft.harness.report.scope import DIGESTS, scope_of_checks
 from telegraft.harness.systems.service.tests.test_commands import adapter
@@ -146,6 +147,21 @@ async def test_command_that_cannot_start_keeps_its_message(prepared, autojump_cl
 )
 async def test_only_a_difference_without_progress_is_a_violation(prepared, autojump_clock, answer, expected):
     assert await compared(await prepared(), answer) == expected
+
+
+@pytest.mark.parametrize(
+    ("answer", "are_equal", "without_copy"),
+    [("100", True, {1}), ("0", True, {1, 3}), (third("0"), False, {1, 3}), (third(REFUSED), False, {1, 3})],
+)
+async def test_only_an_equal_digest_of_data_shows_that_a_member_has_its_copy(
+    prepared, autojump_clock, answer, are_equal, without_copy
+):
+    check = await prepared()
+    check.run.actions = ActionLog(without_copy={1, 3})
+    check.cluster.nodes[1].may_exit = True  # so it is not compared
+    answering(check, answer)
+    assert await check.context.wait_until_equal() == are_equal
+    assert check.run.actions.without_copy == without_copy
 
 
 async def test_members_that_agree_are_asked_once(prepared, autojump_clock):
