@@ -19,6 +19,7 @@ from telegraft.harness.checks.history import (
     failed_calls,
     late_updates,
     lost_writes,
+    mostly_failing,
     paged_reads,
 )
 from telegraft.harness.checks.setup import (
@@ -50,6 +51,7 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
     graceful_stops.GracefulStops,
     late_updates.LateUpdates,
     lost_writes.Losses,
+    mostly_failing.MostlyFailing,
     proxies.Proxies,
     refused_calls.RefusedCalls,
     shared_files.DataFiles,

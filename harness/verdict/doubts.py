@@ -91,13 +91,11 @@ class NotCaughtUp(Doubt, code="not-caught-up"):
 
 
 class DataRemoved(Doubt, code="data-removed"):
-    """Data is missing after the ``action`` removed files of a ``node``, in a cluster of fewer than three members."""
+    """Data is missing after the ``action`` removed files of a ``node``, and no majority was known to keep a copy. That
+    is always so with fewer than three members."""
 
-    template = (
-        "data is missing, but the action {action} has removed files of node {node}, and with fewer than three members "
-        "no majority keeps a copy"
-    )
-    remedy = "Use at least three nodes, or leave out that action"
+    template = "data is missing, but the action {action} has removed files of node {node}, and no majority kept a copy"
+    remedy = "Use at least three nodes and a `digest`, or leave out that action"
     action: str
     node: int
 
@@ -307,6 +305,21 @@ class NeverSucceeded(Doubt, code="never-succeeded"):
 
     template = "no {operation} succeeded: {times:,} of {calls:,} ended with {error}; {detail}"
     operation: str
+    calls: int
+    times: int
+    error: str
+    detail: Detail
+
+
+class MostCallsFailed(Doubt, code="most-calls-failed"):
+    """Before the first fault, ``failed`` of the ``calls`` failed, which is more than half. ``error`` is the most common
+    outcome, which ``times`` of them had."""
+
+    template = (
+        "{failed:,} of {calls:,} calls failed without any fault, so the run has tested little: {times:,} ended with "
+        "{error}; {detail}"
+    )
+    failed: int
     calls: int
     times: int
     error: str

@@ -45,6 +45,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.ProxiesBypassed,
     doubts.FilesUnwatched,
     doubts.NeverSucceeded,
+    doubts.MostCallsFailed,
     doubts.NothingDoubled,
     doubts.RequestsNotCopied,
     doubts.CheckUndecided,

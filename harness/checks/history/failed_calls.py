@@ -15,6 +15,7 @@ from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import Comment
 from telegraft.harness.workloads.adapter_error import describe_method
+from telegraft.harness.workloads.recorder import Value
 from telegraft.harness.workloads.words import Words
 
 NODE_LOGS = "the nodes' logs"
@@ -35,23 +36,41 @@ class FailedCalls(Check):
             yield from describe_failures(self.run.folder.history, kinds, self.words, logs)
 
 
+class Errors:
+    """Counts the failures of calls. Errors that differ only in numbers other than a status count as one."""
+
+    def __init__(self) -> None:
+        self._times: Counter[str] = Counter()
+        self._examples: dict[str, Value] = {}
+
+    def add(self, value: Value) -> None:
+        failure = {"detail": "no answer", "method": "ask", "timed_out": False} | value
+        alike = re.sub(r"(?<!status )\b\d+|(?<=[^\W\d])\d+", "0", str(failure["detail"]))
+        self._examples.setdefault(alike, failure)
+        self._times[alike] += 1
+
+    @property
+    def total(self) -> int:
+        return self._times.total()
+
+    def most_common(self) -> tuple[Value, int]:
+        """Return the first failure with the most common error, and how many had it."""
+        [(alike, times)] = self._times.most_common(1)
+        return self._examples[alike], times
+
+
 def describe_failures(history: Path, kinds: list[str], words: Words, logs: str = NODE_LOGS) -> Found:
-    errors: dict[str, Counter[str]] = defaultdict(Counter)
-    examples: dict[str, dict[str, Any]] = {}
+    errors: dict[str, Errors] = defaultdict(Errors)
     with history.open("rb") as lines:
         for line in lines:
             record: dict[str, Any] = msgspec.json.decode(line)
             if record["f"] in kinds and record["type"] in ("fail", "info"):
-                failure = {"detail": "no answer", "method": "ask", "timed_out": False} | record["value"]
-                alike = re.sub(r"\d+", "0", str(failure["detail"]))
-                examples.setdefault(alike, failure)
-                errors[record["f"]][alike] += 1
+                errors[record["f"]].add(record["value"])
     for kind in kinds:
-        alike, times = errors[kind].most_common(1)[0]
-        failure = examples[alike]
+        failure, times = errors[kind].most_common()
         source = prefixed(f"it came from {words.of(failure['method'])}, so check that and ", logs)
         advice = words.longer("operation_timeout_s") if failure["timed_out"] else source
-        calls = errors[kind].total()
+        calls = errors[kind].total
         yield doubts.NeverSucceeded(
             operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice
         )

@@ -2,7 +2,7 @@
 
 import pytest
 
-from telegraft.harness.checks.history.failed_calls import FailedCalls
+from telegraft.harness.checks.history.failed_calls import Errors, FailedCalls
 from telegraft.harness.checks.tests.support import (
     VALID,
     check_of,
@@ -10,6 +10,14 @@ from telegraft.harness.checks.tests.support import (
     service,
 )
 from telegraft.harness.verdict.remarks import HARNESS_RUN
+
+
+def test_errors_with_other_statuses_count_apart():
+    errors = Errors()
+    for detail in ("status 503 on node1", "status 429 on node1", "status 429 on node2"):
+        errors.add({"detail": detail})
+    failure, times = errors.most_common()
+    assert (failure["detail"], times, errors.total) == ("status 429 on node1", 2, 3)
 
 
 @pytest.mark.parametrize(("timed_out", "advice"), [(True, "operation_timeout_s"), (False, "the nodes' logs")])
