@@ -134,6 +134,7 @@ async def test_polling_outlasts_only_an_expected_exit_of_the_node(may_exit, atte
         return len(calls) == 3
 
     run = SimpleNamespace(system=SimpleNamespace(patience_s=60, compact=compact), machine=trio)
+    run.ending_after_signal = trio.CancelScope
     cluster = SimpleNamespace(sites={1: "site"}, nodes={1: SimpleNamespace(crashed="exited", may_exit=may_exit)})
     with nullcontext() if may_exit else pytest.raises(FaultMissed, match="returned False"):
         await SystemRun._call_fault_method(run, cluster, "compact", 1, True)
