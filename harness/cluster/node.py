@@ -298,6 +298,8 @@ class SupervisedNode:
         self._trees = []
         self.crashed = ""
 
+        if self._directory is not None:
+            self._directory.mkdir(exist_ok=True)  # an action may have removed it
         commands = self.commands()
         self.first_commands = self.first_commands or commands
         environment = node_environment()
