@@ -518,6 +518,8 @@ def _command_mistakes(
             advice = "Use sh -c '...' for shell syntax, or write a string and quote what is meant as an argument"
             if any(map(uses_steps, words)) and STEPS not in variables:
                 advice = "`$steps` names the log of steps only with the key `protocol`, before the first table"
+            elif key in ("entrypoint", "command") and any("NODE_DIR" in word for word in words):
+                advice = "Nodes do not get `$NODE_DIR`. Use a relative path, or one in `volumes`"
             yield [key], f"{message}. {advice}"
 
     for key in ("volumes", "scratch_files", "files"):

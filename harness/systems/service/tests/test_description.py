@@ -59,6 +59,7 @@ def second_of_two():
         ("port = 80", "port = 80000", "line 4: `port`: input should be less"),
         ("port = 80", "", "toml: `port`: a value is required"),
         ("port = 80", "port = ", "at line 4"),
+        ("$name", "$NODE_DIR/data", "line 2: .* Use a relative path"),
         ("$name", "'$name", "line 2: `command`: no closing quotation"),
         ("port = 80", "port = 80\nvolumes = [\n'data']", "line 5: `volumes`: expected an absolute path"),
         ("port = 80", "port = 80\nmodel = 'cas-register'", "line 7: the model cas-register needs cas"),
