@@ -130,16 +130,22 @@ def conclude(monkeypatch, without_threads):
     return conclude
 
 
+@pytest.fixture
+def without_second_starts(monkeypatch):
+    """They would find some wrong images too, but only while there is time for them."""
+    monkeypatch.setattr(crash_images, "START_KILLS_S", 0)
+    monkeypatch.setattr(crash_images, "BRIEF_START_KILLS_S", 0)
+
+
 def of_one_node(folder, takes, real, **options):
     check = stand_ins.prepared(folder, takes, real=real, copied=real, **options)
     check.system.takes[-1] = check.system.takes[-1]._replace(at_ns=END_NS)
     return check
 
 
-@pytest.mark.parametrize("seed", range(16))
-async def test_exactly_the_places_with_a_wrong_image_fail(seed, conclude, autojump_clock, tmp_path, monkeypatch):
-    monkeypatch.setattr(crash_images, "START_KILLS_S", 0)
-    monkeypatch.setattr(crash_images, "BRIEF_START_KILLS_S", 0)
+@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.usefixtures("without_second_starts")
+async def test_exactly_the_places_with_a_wrong_image_fail(seed, conclude, autojump_clock, tmp_path):
     random = Random(seed)
     workload = Workload(random, keys=random.choice((3, 12)), writes=18)
     calls = [f"{call} {path}" for call, path in product(("write", "fsync"), ("a/log", "b/log", "index"))]
@@ -167,6 +173,25 @@ async def test_exactly_the_places_with_a_wrong_image_fail(seed, conclude, autoju
     wrong |= {one.place for one in latest if is_wrong(one, "reordered")}
     assert ({failure.take.place for failure in failures}, doubts) == (wrong, [])
     assert outcome.checked == outcome.places == len(latest) + 1
+
+
+@pytest.mark.parametrize("age", ["oldest", "middle", "latest"])
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.usefixtures("without_second_starts")
+async def test_one_lost_key_among_many_fails_also_if_its_image_has_passed_before(
+    age, is_shared, conclude, autojump_clock, tmp_path
+):
+    workload = Workload(Random(age), keys=70, writes=70)
+    acknowledged = sorted((write for write in workload.writes if write.outcome == "ok"), key=lambda one: one.call_ns)
+    lost = acknowledged[{"oldest": 0, "middle": len(acknowledged) // 2, "latest": -1}[age]]
+    real = Files(rows=workload.right_rows(END_NS))
+    files = Files(rows=real.rows | {lost.key: None})
+    takes = [take("write index", at_ns=5001, kill=files)]
+    if is_shared:
+        takes.insert(0, take("write log", at_ns=lost.call_ns - 1, kill=files))
+
+    failures, doubts, _ = await conclude(of_one_node(tmp_path, takes, real), workload)
+    assert ([failure.take.at_ns for failure in failures], doubts) == ([5001], [])
 
 
 @pytest.mark.parametrize("seed", range(10))

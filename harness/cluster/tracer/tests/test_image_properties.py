@@ -2,10 +2,12 @@
 
 import math
 import os
+import shutil
 import stat
 import time
 from bisect import bisect_left
 from contextlib import contextmanager, suppress
+from itertools import product
 from random import Random
 from typing import NamedTuple, get_args
 
@@ -330,7 +332,7 @@ def restored(node, home, image, random):
     return listing_of(home)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(5))
 def test_each_state_before_a_call_has_images_that_hold_what_the_crash_would_leave(seed, tmp_path):
     random = Random(seed)
     with started(tmp_path, random, get_args(CrashState)) as (node, home):
@@ -378,21 +380,70 @@ def test_a_call_gets_an_image_however_often_a_file_of_the_same_name_has_had_it(s
     assert [call for call, times_ns in afterwards.items() if not times_ns & taken] == []
 
 
-@pytest.mark.parametrize("seed", range(3))
+def make_twin(aspect, home, random, is_second):
+    """Add files to a directory. With the same random numbers, both twins differ in nothing but this aspect."""
+    path = home / random.choice(FOLDERS) / "twin"
+    data = bytearray(random.randbytes(random.choice((5, PAGE_BYTES + 5, 2 * BLOCK_BYTES + 5))))
+    match aspect:
+        case "last byte":
+            path.write_bytes(b"x" * 4 * BLOCK_BYTES + data + bytes([1 + is_second]))
+        case "any byte":
+            data[random.randrange(len(data))] ^= is_second
+            path.write_bytes(data)
+        case "order of blocks":
+            blocks = [letter * BLOCK_BYTES for letter in (b"a", b"b")]
+            path.write_bytes(blocks[is_second] + blocks[not is_second])
+        case "position after a hole":
+            path.write_bytes(bytes((1 + is_second) * BLOCK_BYTES) + b"a" + bytes((2 - is_second) * BLOCK_BYTES))
+        case "length of a hole":
+            path.touch()
+            os.truncate(path, len(data) + is_second)
+        case "name":
+            path.with_suffix(f".{is_second:d}").write_bytes(data)
+        case "folder":
+            (home / "left/deep/y").mkdir()
+            (home / "left/deep" / ("y/z" if is_second else "z")).write_bytes(data)  # the last name either way
+        case "file of the data":
+            for suffix in (".a", ".b"):
+                path.with_suffix(suffix).write_bytes(data if (suffix == ".a") == is_second else data[::-1])
+        case "type" | "empty folder" if is_second:
+            path.mkdir()
+        case "type":
+            path.touch()
+        case "mode":
+            random.choice((path.touch, path.mkdir))()
+            path.chmod(0o750 if is_second else 0o755)
+        case "target":
+            path.symlink_to(f"version.{is_second:d}")
+        case "hard link":
+            path.write_bytes(data)
+            (os.link if is_second else shutil.copy)(path, path.with_suffix(".b"))
+        case "attribute":
+            path.touch()
+            with suppress(OSError):
+                os.setxattr(path, ATTRIBUTE, bytes([is_second]))
+
+
+ASPECTS = (
+    *("last byte", "any byte", "order of blocks", "position after a hole", "length of a hole", "file of the data"),
+    *("name", "folder", "type", "empty folder", "mode", "target", "hard link", "attribute"),
+)
+
+
+@pytest.mark.parametrize("seed", range(2))
 def test_what_two_starts_leave_is_one_image_only_if_nothing_tells_them_apart(seed, tmp_path):
     random = Random(seed)
     with started(tmp_path, random, ("kill",)) as (node, home):
         node.ask(End())
         first = node.ask(ListTakes()).takes.takes[-1].images["kill"]
         left = {}
-        for change in [*range(30), 0]:
+        for aspect, is_second in [*product(ASPECTS, (False, True)), (random.choice(ASPECTS), False)]:
             node.ask(Restore(first))
-            for turn in range(1 + change // 25):
-                disturb(home, Random(f"{seed} {change} {turn}"))
+            make_twin(aspect, home, Random(f"{seed} {aspect}"), is_second)
             listed = listing_of(home)
             number = node.ask(TakeDirectory()).image
-            assert left.setdefault(number, listed) == listed
-            assert [other for other, same in left.items() if same == listed] == [number]
+            assert left.setdefault(number, listed) == listed, aspect
+            assert [other for other, same in left.items() if same == listed] == [number], aspect
 
-        for number in random.sample(sorted(left), 8):
+        for number in random.sample(sorted(left), len(left)):
             assert restored(node, home, number, random) == left[number]

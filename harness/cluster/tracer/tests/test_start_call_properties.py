@@ -3,7 +3,7 @@
 import ctypes
 import mmap
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from errno import EIO, EMFILE, ENOMEM, ENOSPC
 from random import Random
 from typing import NamedTuple
@@ -29,7 +29,7 @@ class Step(NamedTuple):
     error: int
     changes: bool = False
     only_looks_up: bool = False
-    name: str = ""  # unless it uses one of the files
+    name: str = ""  # unless it uses one of the files; only ``old`` exists before the call
     note: str = ""
 
 
@@ -39,7 +39,7 @@ STEPS = [
     Step("openat", ("$", os.O_RDONLY), EMFILE),
     Step("openat", ("$", os.O_RDWR | os.O_CREAT, 0o644), EMFILE),
     Step("openat", ("$", os.O_WRONLY | os.O_TRUNC), EMFILE, changes=True, note=" (O_TRUNC)"),
-    Step("openat", ("$", os.O_RDONLY), EMFILE, name="missing"),
+    Step("openat", ("$", os.O_RDONLY), EMFILE, name="new"),
     Step("openat", ("$", os.O_WRONLY | os.O_CREAT, 0o644), ENOSPC, changes=True, name="new"),
     Step("newfstatat", ("$", BUFFER, 0), EIO, only_looks_up=True),
     Step("statx", ("$", 0, 0, BUFFER), EIO, only_looks_up=True, name="missing"),
@@ -163,8 +163,10 @@ def test_a_start_lists_every_call_inside_and_a_fault_hits_only_the_chosen_one(pa
         kills = {fault: series.length for fault, series in trace.possible.items() if fault.error == KILL}
         assert kills == {fault: len(found) for fault, found in positions.items() if fault.error == KILL}
 
-        for fault in random.sample(list(positions), 10):
-            skip = random.randrange(len(positions[fault]) + 1)
+        errors = Counter(fault.kind for fault in positions if fault.error != KILL)
+        with_several_errors = [fault for fault in positions if errors[fault.kind] > 1]
+        for fault in [*with_several_errors, *random.sample(list(positions), 8)]:
+            skip = random.randrange(len(positions[fault]) + (fault not in with_several_errors))  # which may miss
             trace, disturbed = start(node, folder, calls, fault._replace(skip=skip))
             hit = positions[fault][skip : skip + 1]
             assert disturbed == [(position, fault.error) for position in hit]
