@@ -228,7 +228,7 @@ class SystemRun(Run[SystemCluster]):
         return super().cluster_options | {"watch_files": may_share_files}
 
     async def prepare_cluster(self) -> SystemCluster:
-        self._version = visible(str(call_method(self.system.version) or "").strip())  # an error here gets a verdict
+        self._version = visible(registry.version_of(self.system))  # an error here gets a verdict
         self._has_disk_faults = self.system.capabilities.disk_faults
         if self.cluster is None:  # the adapter has been loaded by now, and has set up its loggers
             self.resources.enter_context(logging_to(self.folder.client_log))

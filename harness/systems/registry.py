@@ -144,6 +144,12 @@ def display_name(system: str) -> str:
     return Path(system).stem if system.endswith(SYSTEM_FILES) else system
 
 
+def version_of(system: System) -> str:
+    """Raises ``AdapterError``."""
+    version = call_method(system.version) if callable(system.version) else system.version
+    return str(version or "").strip()
+
+
 def option_ranges(adapter: type[System]) -> dict[str, Sequence[object]]:
     return {**adapter.campaign_option_ranges, **adapter.option_ranges}
 
@@ -183,7 +189,7 @@ def describe_systems() -> str:
             check_attributes(adapter)
             with reporting_errors("the adapter failed"):
                 system = adapter()
-                state = call_method(system.missing) or f"installed, version {call_method(system.version) or 'unknown'}"
+                state = call_method(system.missing) or f"installed, version {version_of(system) or 'unknown'}"
         except SystemUnusable as error:
             lines.append(f"{name}: {error}")
             continue

@@ -13,7 +13,7 @@ from telegraft.harness.cli import harness_app
 from telegraft.harness.run.phases import Run
 from telegraft.harness.run.system_cluster import _supervised_node
 from telegraft.harness.run.system_params import params_for
-from telegraft.harness.systems.registry import SystemUnusable
+from telegraft.harness.systems.registry import SystemUnusable, version_of
 from telegraft.harness.systems.system import Site
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.checker_process import check_history
@@ -127,3 +127,8 @@ def test_numbers_and_paths_in_a_command_line_become_strings(tmp_path):
 
     node = _supervised_node(Loose(), Site(1, tmp_path / "1", {}, {}))
     assert node.commands() == [[str(tmp_path), "80", "0.5", "x"]]
+
+
+@pytest.mark.parametrize("version", ["v2", lambda self: "v2\n"], ids=["attribute", "method"])
+def test_version_is_a_method_or_an_attribute(version):
+    assert version_of(type("Versioned", (Table,), {"version": version})()) == "v2"
