@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import repeat
 from typing import Any, NamedTuple
 
@@ -53,13 +53,14 @@ class LoggedStep(NamedTuple):
             return True  # before 0.9, a log could give no arguments for such a record
         return any(matches_fields(given, parameters, unnamed) for given, parameters in self.bindings(action))
 
-    def unnamed_in(self, action: Any, state: Any) -> Iterator[Unnamed]:
+    def unnamed_in(self, action: Any, state: Any, shared_names: Collection[str]) -> Iterator[Unnamed]:
         """Yield the records that this line has matched as a whole, without naming their class."""
         if self.has_empty_state and fields_of(state) == {}:
             yield Unnamed(type(state), frozenset())
 
         # An action's name usually tells its class, but that of both ``Create(name="a")`` and ``Delete(name="a")`` is a.
-        fields = None if action_name(action) == type(action).__qualname__ else fields_of(action)
+        kind = type(action).__qualname__
+        fields = None if action_name(action) == kind and kind not in shared_names else fields_of(action)
         if fields is not None and (name := self.named.get(class_key(fields))) != ANY:
             yield Unnamed(type(action), frozenset(fields), name=name)
 

@@ -89,7 +89,8 @@ class Search:
             if matches(step.state, after, unnamed):
                 if step.others and self.model.stray_field is None:
                     self.model.stray_field = stray_field(step, action, after, self.model.split_by, unnamed)
-                self.model.unnamed.note([*unnamed, *step.unnamed_in(action, after)], action, after)
+                unnamed += step.unnamed_in(action, after, self.model.unnamed.shared_names)
+                self.model.unnamed.note(unnamed, action, after)
                 successor = self._extended(candidate, Move(action, after, step.line))
                 taken = action
 

@@ -21,6 +21,7 @@ from linearizability.values.named_tuples import SCALARS
 from telegraft.model_checks.conformance.program_logs.logged_step import logged_arguments
 from telegraft.model_checks.conformance.program_logs.values import (
     Unnamed,
+    as_logged,
     class_names,
     folded,
     matches,
@@ -142,11 +143,7 @@ class SimilarClasses:
         own = self._tags[kind]
         theirs = self._tags[rival]
         tags = ((own[name], theirs[other]) for name, other in pairs if name in own and other in theirs)
-        return any(_spelling(one) != _spelling(other) for one, other in tags)
-
-
-def _spelling(tag: Any) -> Any:
-    return tag.name if isinstance(tag, Enum) else tag
+        return not all(matches(as_logged(one), other) or matches(as_logged(other), one) for one, other in tags)
 
 
 def _grouped(values: Iterable[Any], key: Callable[[Any], Hashable]) -> list[list[Any]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable
 from enum import Enum
 from typing import Any
@@ -12,7 +12,7 @@ from telegraft.model_checks.conformance.program_logs.similar_classes import Simi
 from telegraft.model_checks.conformance.program_logs.values import ANY, CLASS, Unnamed, class_names
 from telegraft.model_checks.counterexamples.disabled_actions import Survey
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
-from telegraft.model_checks.explorer.notation import field_names
+from telegraft.model_checks.explorer.notation import action_name, field_names
 
 MAX_SPELLINGS = 10_000
 """How many combinations of a class and its logged fields are kept per log."""
@@ -27,6 +27,10 @@ class UnnamedClasses:
         self._examples: dict[Hashable, tuple[Any, Any]] = {}  # the first action and state with each class or member
         self._in_this_log: set[Unnamed] = set()
         self._similar: SimilarClasses | None = None  # None if there are new examples
+
+        classes = {(action_name(action), class_names(type(action))) for action in survey.offered}
+        counts = Counter(name for name, _ in classes)
+        self.shared_names = {name for name, count in counts.items() if count > 1}  # of actions with several classes
 
     def note(self, found: Iterable[Unnamed], action: Any, state: Any) -> None:
         for unnamed in found:

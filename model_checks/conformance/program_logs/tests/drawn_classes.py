@@ -135,12 +135,13 @@ class Wrapper(NamedTuple):
 
 Box = make_dataclass("Box", ["held"], frozen=True)
 Sides = make_dataclass("Sides", ["left", "right"], frozen=True)
+Flipped = make_dataclass("Flipped", ["right", "left"], frozen=True)
 
 WRAPPERS = [
     Wrapper("record", Box, lambda inner: {"held": inner}),
     Wrapper("record as an array", Box, lambda inner: [inner]),
     Wrapper("tuple", lambda inner: (7, 8, inner), lambda inner: [7, 8, inner]),
-    Wrapper("set", lambda inner: frozenset({7, inner, 8}), lambda inner: [inner, 8, 7]),
+    Wrapper("set", lambda inner: frozenset({7, inner, 8}), lambda inner: [8, inner, 7]),
     Wrapper("pairs", lambda inner: frozenset({("k", inner)}), lambda inner: {"k": inner}),
     Wrapper("map", lambda inner: frozendict(a=7, k=inner), lambda inner: {"k": inner, "a": 7}),
     Wrapper("map of numbers", lambda inner: frozendict({1: inner}), lambda inner: {"1": inner}),
@@ -162,13 +163,19 @@ def pair(inner, slot):
 
 
 def sides(inner, slot):
-    return dict(zip(("left", "right"), pair(inner, slot), strict=True))
+    return {"right": inner, "left": 9} if slot else {"left": inner, "right": 9}
 
 
 HOLDERS = [
     Holder("tuple", True, lambda *given: tuple(pair(*given)), pair),
     Holder("record", True, lambda *given: Sides(*pair(*given)), sides),
     Holder("map", True, lambda *given: frozendict(sides(*given)), sides),
+    Holder(
+        "records with the same fields",
+        False,
+        lambda inner, slot: (Sides, Flipped)[slot](left=inner, right=9),
+        lambda inner, slot: {"@class": "_", "left": inner},
+    ),
     Holder("queue", False, lambda inner, slot: (*[9] * slot, inner), lambda inner, slot: [*[9] * slot, inner]),
     Holder("set", False, lambda inner, slot: frozenset({inner, 8 + slot}), lambda inner, slot: [8 + slot, inner]),
     Holder(
@@ -179,7 +186,7 @@ HOLDERS = [
 
 @dataclass
 class Model:
-    """Takes one step, which picks a value. It stores that value, or with ``sends`` has it as an argument."""
+    """Picks a value after each reset. It stores that value, or with ``sends`` has it as an argument."""
 
     values: list[Value]
     holder: Holder
@@ -202,9 +209,11 @@ class Model:
 
     def actions(self, constants, state):
         picks = [("Pick", at, held) if self.sends else ("Pick", at) for at, held in enumerate(self.held)]
-        return picks if state == "start" else []
+        return picks if state == "start" else ["Reset"]
 
     def step(self, constants, state, action):
+        if action == "Reset":
+            return "start"
         return action[1] if self.sends else self.held[action[1]]
 
     def properties(self, constants):

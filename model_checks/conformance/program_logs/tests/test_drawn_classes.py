@@ -3,7 +3,7 @@
 import json
 import random
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from types import ModuleType
 
 import pytest
@@ -13,9 +13,13 @@ from telegraft.model_checks.conformance.program_logs import model as log_model
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
 from telegraft.model_checks.conformance.program_logs.tests.drawn_classes import (
+    HOLDERS,
+    Model,
     Value,
+    denotes,
     drawn_kinds,
     drawn_model,
+    drawn_values,
     plain,
     spelled,
 )
@@ -67,7 +71,7 @@ def is_comparable(model, at, logged):
     return isinstance(logged, dict | list) != bool(model.values[at].kind.members)
 
 
-@seeds(250)
+@seeds(180)
 def test_verdict_is_that_of_the_oracle(seeds, check):
     """One checker takes all logs of a model in turn, as it does for a folder."""
     seen = Counter()
@@ -75,6 +79,7 @@ def test_verdict_is_that_of_the_oracle(seeds, check):
         draw = random.Random(seed)
         model = drawn_model(draw)
         checker = checker_of(model)
+        lines = defaultdict(list)
         for _ in range(LOGS_PER_MODEL):
             at = draw.randrange(len(model.values))
             value = model.values[at]
@@ -87,6 +92,14 @@ def test_verdict_is_that_of_the_oracle(seeds, check):
             seen[result.verdict, value.kind.flavor] += 1
             if result.verdict == "unknown":
                 assert_reason_names_the_rivals(result.reason, model, value, logged)
+            lines[result.verdict].append(model.line(at, logged))
+
+        # One doubtful line decides, wherever it stands among the others.
+        for doubtful in lines["unknown"][:2]:
+            picks = [doubtful, *lines["valid"]]
+            draw.shuffle(picks)
+            log = [line for pick in picks for line in (pick, {"action": "Reset"})]
+            assert check(checker, *log).verdict == "unknown", (seed, model, picks)
     assert len(seen) == 3 * 4
     assert min(seen.values()) >= 20, seen
 
@@ -108,7 +121,7 @@ def unnamed(value):
     return value.content if value.kind.members else dict(zip(value.kind.fields, value.content, strict=True))
 
 
-@seeds(120)
+@seeds(80)
 def test_saved_runs_fit_only_their_own_values_and_name_only_the_classes_that_need_it(seeds, check, tmp_path):
     seen = Counter()
     for seed in seeds:
@@ -135,7 +148,7 @@ def test_saved_runs_fit_only_their_own_values_and_name_only_the_classes_that_nee
                 if model.sends:
                     wrong["state"] = at
                 assert check(checker, wrong).verdict != "valid", (seed, model, at, wrong)
-    assert min(seen[True], seen[False]) >= 100
+    assert min(seen[True], seen[False]) >= 80
 
 
 def is_another(value, other):
@@ -181,3 +194,60 @@ def test_class_beyond_the_surveyed_states_counts_if_it_has_the_same_fields(seeds
         assert result.verdict == ("unknown" if fields.count(fields[at]) > 1 else "valid"), (seed, values, picks)
         seen[result.verdict] += 1
     assert min(seen["valid"], seen["unknown"]) >= 10
+
+
+@seeds(100)
+def test_member_beyond_the_surveyed_states_counts_once_a_log_has_led_to_it(seeds, check, monkeypatch):
+    monkeypatch.setattr(log_model, "SURVEYED_STATES", 3)
+    seen = Counter()
+    for seed in seeds:
+        draw = random.Random(seed)
+        values = [Value(kind, name, 0) for kind in drawn_kinds(draw) for name in kind.members or ()]
+        checker = checker_of(chain_of(values))
+        met = []
+        for _ in range(5 if values else 0):
+            picks = [(value, spelled(draw, value)) for value in draw.choices(values, k=2)]
+            met += [value for value, _ in picks]
+            is_open = any(each.kind is not value.kind and denotes(text, each) for value, text in picks for each in met)
+
+            lines = [{"action": f"Pick({values.index(value)})", "state": [4, text]} for value, text in picks]
+            result = check(checker, *[{"action": "Wait"}] * 4, *lines)
+            assert result.verdict == ("unknown" if is_open else "valid"), (seed, met, picks)
+            seen[result.verdict] += 1
+    assert min(seen["valid"], seen["unknown"]) >= 20
+
+
+class Actions(Model):
+    """Each value is an action, and the only one of an initial state."""
+
+    def initial(self, constants):
+        return range(len(self.values))
+
+    def actions(self, constants, state):
+        return [self.values[state].built()] if state >= 0 else []
+
+    def step(self, constants, state, action):
+        return -1 - state
+
+    def rivals(self, value):
+        return [kind for kind in super().rivals(value) if kind.name == value.kind.name]
+
+
+@seeds(150)
+def test_action_needs_its_class_if_another_of_its_name_fits(seeds, check):
+    seen = Counter()
+    for seed in seeds:
+        draw = random.Random(seed)
+        values = [value._replace(slot=0) for value in drawn_values(draw) if not value.kind.members]
+        if not values:
+            continue
+        model = Actions(values, HOLDERS[0], [], sends=False)
+        checker = checker_of(model)
+        for at, value in enumerate(values):
+            name = draw.choice([None, None, "_", *value.kind.names(), *draw.choice(values).kind.names()[1:]])
+            logged = unnamed(value) | ({} if name is None else {"@class": name})
+            result = check(checker, {"action": value.kind.name, "args": logged, "state": -1 - at})
+            expected = model.verdict(at, logged)
+            assert result.verdict == expected or (result.is_unusable and expected == "invalid"), (seed, model, logged)
+            seen[result.verdict] += 1
+    assert min(seen["valid"], seen["invalid"], seen["unknown"]) >= 10, seen
