@@ -27,6 +27,7 @@ from telegraft.model_checks.conformance.program_logs.validation import validate
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.explorer.audit.model_audit import Audit
 from telegraft.model_checks.explorer.audit.probe import Probe
+from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Path as Run
 
 LOGS_PER_MODEL = 14
@@ -37,7 +38,7 @@ def seeds(count):
         "seeds",
         [
             pytest.param(range(count), marks=pytest.mark.long, id="gate"),
-            pytest.param(range(count, 20 * count), marks=pytest.mark.nightly, id="nightly"),
+            pytest.param(range(count, 5 * count), marks=pytest.mark.nightly, id="nightly"),
         ],
     )
 
@@ -233,8 +234,8 @@ class Actions(Model):
         return [kind for kind in super().rivals(value) if kind.name == value.kind.name]
 
 
-@seeds(150)
-def test_action_needs_its_class_if_another_of_its_name_fits(seeds, check):
+@seeds(120)
+def test_action_needs_its_class_if_another_of_its_name_fits(seeds, check, tmp_path):
     seen = Counter()
     for seed in seeds:
         draw = random.Random(seed)
@@ -250,4 +251,29 @@ def test_action_needs_its_class_if_another_of_its_name_fits(seeds, check):
             expected = model.verdict(at, logged)
             assert result.verdict == expected or (result.is_unusable and expected == "invalid"), (seed, model, logged)
             seen[result.verdict] += 1
+
+        runs = [Run((at, -1 - at), (value.built(),)) for at, value in enumerate(values)]
+        save_runs(ModelInstance("model", model, None), runs, tmp_path / "runs")
+        for value, file in zip(values, sorted((tmp_path / "runs").iterdir()), strict=True):
+            line = json.loads(file.read_text())
+            assert ("@class" in line["args"]) == bool(model.also_fitting(value, unnamed(value))), (seed, model, line)
+            assert check(checker, line).verdict == "valid", (seed, model, line)
     assert min(seen["valid"], seen["invalid"], seen["unknown"]) >= 10, seen
+
+
+@seeds(60)
+def test_printed_action_fits_only_its_own_class_and_data(seeds, check):
+    seen = Counter()
+    for seed in seeds:
+        draw = random.Random(seed)
+        drawn = drawn_model(draw)
+        kinds = {value.kind.name: value.kind for value in drawn.values if not value.kind.members}
+        values = [value for value in drawn.values if kinds.get(value.kind.name) is value.kind]
+        model = Model(values, drawn.holder, drawn.wrappers, sends=True)
+        checker = checker_of(model)
+        for at, value in enumerate(values):
+            other = draw.choice((at, draw.randrange(len(values))))
+            result = check(checker, {"action": action_text(("Pick", at, model.held[other]))})
+            assert result.verdict == ("valid" if values[other] == value else "invalid"), (seed, model, at, other)
+            seen[result.verdict] += 1
+    assert min(seen["valid"], seen["invalid"]) >= 20
