@@ -142,7 +142,6 @@ def test_result_is_that_of_following_every_part(tmp_path, monkeypatch, repeats, 
     findings = LogModel(ModelInstance("model", Shop(()), None)).audit.findings
     monkeypatch.setattr(log_audit, "audit_model", lambda *arguments: findings)  # that of the first states is slow
     monkeypatch.setattr(findings, "examine", lambda state: None)
-    monkeypatch.setattr(LogModel, "_misspelled_setting", lambda self: None)
 
     log = tmp_path / "log.jsonl"
     verdicts = Counter()
