@@ -64,7 +64,7 @@ from telegraft.harness.verdict.hints import FurtherSearch, TimeEnded, TryCrashIm
 from telegraft.harness.verdict.merge import Comment, merge
 from telegraft.harness.verdict.result_keys import SystemDescription, SystemKeys
 from telegraft.harness.verdict.warnings import AboutHistory
-from telegraft.harness.workloads.adapter_error import call_method, wrong_result
+from telegraft.harness.workloads.adapter_error import wrong_result
 from telegraft.harness.workloads.add_backlog import Backlog
 from telegraft.harness.workloads.built_in_workloads import Mix
 from telegraft.harness.workloads.job_flow import JobFlow
