@@ -158,9 +158,9 @@ def keys_in(operations: Sequence[Operation], known: tuple[str, ...]) -> Iterator
 
 
 def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...]) -> None:
-    """Raise ``HistoryError`` if a get or delete seems to have a malformed key, for example ``[key, null]``.
+    """Raise ``HistoryError`` if a get or delete has no key, or wraps one that was written alone, as in ``[key, null]``.
 
-    The key of such a request matches no written key, so it would find nothing and hide every lost write.
+    Such a request would find nothing, and so hide every lost write.
     """
     suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
     suspects = [op for op in suspects if key_and_value(op)[0] is op.input[1]]
@@ -173,7 +173,10 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
     for op in suspects:
         key = op.input[1]
         kind = AMBIGUOUS[type(key)]
+        parts = key.values() if kind == "object" else key or ()
+        wraps_key = not written.isdisjoint(map(as_key, parts))
         is_pair = kind == "list" and len(key) == 2 and key[1] is None
-        if as_key(key) not in written and (is_pair or (kinds and kind not in kinds)):
+        is_foreign = bool(kinds) and kind not in kinds
+        if as_key(key) not in written and (wraps_key or key is None) and (is_foreign or is_pair):
             advice = 'Give the key alone, or {"key": key}; use the second form if this value is the key'
-            raise invalid_value(op, advice, ", which is unlike every key that was written")
+            raise invalid_value(op, advice, ", which was not written as a key")

@@ -57,6 +57,7 @@ def test_a_misread_history_is_rejected_with_advice(name, calls, fix):
     [
         ("kv", [(("put", [["k", 1], "a"]), None), (("get", ["k", 1]), "a"), (("get", ["k", 2]), "")]),
         ("kv", [(("put", [["k", None], "a"]), None), (("get", ["k", None]), "a")]),
+        ("map", [PUT, (("get", {"shard": 1}), None), (("get", ["other", None]), None), (("get", "k"), "a")]),
         ("map", [PUT, (("get", {"key": ["k", None]}), None), (("put", {"key": "k", "value": None}), None)]),
         ("log", [(("read", {"from": 1, "node": "n1"}), []), (("read", {"from": 1, "limit": 2, "try": 1}), [])]),
         ("sparse-log", [(("read", {"limit": 2, "node": "n1"}), [])]),
