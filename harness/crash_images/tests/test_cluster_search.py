@@ -122,6 +122,19 @@ async def test_member_that_stays_up_but_never_serves_cannot_rejoin(run, autojump
     assert (await run(with_third(STUCK), patience_s=patience_s)).blamed == [(3, "rejoin")]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("size", "stuck"), [(2, [2]), (4, [1]), (4, [2, 4]), (5, [4, 5]), (5, [1, 3, 5]), (6, [1, 2, 6]), (7, [2, 6, 7])]
+)
+async def test_stuck_member_is_blamed_only_beside_a_majority_that_serves(run, autojump_clock, size, stuck):
+    files = tuple(STUCK if number in stuck else GOOD for number in range(1, size + 1))
+    result = await run(Cut(files), real=(GOOD,) * size, patience_s=4)
+    if size - len(stuck) > len(stuck):
+        assert result.blamed == [(stuck[0], "rejoin")]
+    else:
+        assert result.verdict == "unknown"
+
+
 @pytest.mark.parametrize(
     ("files", "verdict"),
     [
