@@ -7,8 +7,9 @@
                    ["x", 1, 2]                  ->  [1, 2]
                    ["x"]                        ->  None
 
-A reply that has the field is split like a request. With a position, every reply except null, true and false is split. A
-reply whose key differs from its request's is rejected.
+A reply that has the field is split like a request. With a position, every reply except null, true and false is split,
+unless it is no list and answers a request with more than a key. A reply whose key differs from its request's is
+rejected.
 
 A field may also be recorded beside the value (``Operation.key`` and ``Operation.details``). The request and the reply
 then stay as they are.
@@ -90,7 +91,8 @@ class KeyPlace:
         output = op.output
         if output is not UNKNOWN and output is not None and type(output) is not bool:
             reported, output = self.split(output)
-            if reported is ABSENT and isinstance(self, Position):
+            is_update = rest is not None and not isinstance(output, SEQUENCES)  # whose reply may be a status
+            if reported is ABSENT and isinstance(self, Position) and not is_update:
                 raise HistoryError(
                     f"operation {op.index}: {f} has the reply {literal(output)}, which has no {self}",
                     advice=f"--partition {self.name} needs it in every reply, except null, true and false",

@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from contextlib import suppress
 from dataclasses import replace
 from enum import IntEnum
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import Any, NamedTuple
 
 from linearizability._reasons import prefixed, sentences
@@ -179,7 +179,8 @@ def find_gaps(
         return Gaps()
 
     if labels := _without_final_answer(model, recorded):
-        fault = f"no final read of {model.describe_partition(labels[0])} was answered"
+        which = "" if labels[0] == WHOLE else f" of {model.describe_partition(labels[0])}"
+        fault = f"no final read{which} was answered"
         return Gaps(sentences(fault, "Repeat each final read until it succeeds"))
 
     # Recorders also write ``fail`` for a mismatch, a held lock or an empty queue, which are no lost reads.
@@ -189,9 +190,7 @@ def find_gaps(
             f"{model.describe_partition(labels[0])}, although some were tried"
         )
         gap = sentences(fault, "After the last fault, read each key until it answers")
-        silent = set(labels)
-        others = (part for label, part in parts.items() if label not in silent)
-        read = sum(any(_is_answered(op) and probe.is_read(op) for op in part) for part in others)
+        read = sum(reached is _Progress.TESTED for reached in progress.values())
         return Gaps(gap) if len(labels) > read else Gaps(warnings=(gap,))
 
     has_plain_read = any(model.is_read_only(op.input) for op in answered())
@@ -201,13 +200,22 @@ def find_gaps(
 
 
 def _without_final_answer(model: Model[Any], recorded: Sequence[Operation]) -> list[Hashable]:
-    """Return the labels of the partitions that have final reads, of which none was answered."""
+    """Return the labels of the partitions in which no final read was answered, and no read after those either."""
     final = [op for op in recorded if (op.is_final or _name(op) == FINAL_READ) and not is_update(model, op)]
-    answered = {op.index for op in final if _is_complete(op)}
-    if len(answered) == len(final):
+    lost = {op.index: op for op in final if not _is_complete(op)}
+    if not lost:
         return []
-    parts = model.partition([op if op.index in answered else _unanswered(op) for op in final])
-    return [label for label, part in parts.items() if answered.isdisjoint(op.index for op in part)]
+
+    first_call = min(op.call for op in lost.values())
+    later = (op for op in recorded if op.call > first_call and _is_complete(op) and not is_update(model, op))
+    reads = {op.index: _unanswered(op) if op.index in lost else op for op in (*later, *final)}
+    marked = {op.index for op in final}
+    labels = []
+    for label, part in model.partition(sorted(reads.values(), key=by_call)).items():
+        from_first_final = list(dropwhile(lambda op: op.index not in marked, part))
+        if from_first_final and all(op.index in lost for op in from_first_final):
+            labels.append(label)
+    return labels
 
 
 def _unread_partitions(

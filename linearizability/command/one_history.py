@@ -29,9 +29,9 @@ from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
 from linearizability.model import Model, initial_operations, name_of
-from linearizability.models.keyed import Keyed, place_of
+from linearizability.models.keyed import Keyed
 from linearizability.recording_mistakes.other_readings import AmbiguousHistory
-from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
+from linearizability.recording_mistakes.recorded_keys import has_keys, with_recorded_keys
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.conclusion import conclude
@@ -145,8 +145,8 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if (keyed := with_recorded_keys(model, operations)) is not model:
             model = keyed
             given = given._replace(arguments=replace(arguments, partition="key"))
-        if place_of(model) and result.verdict is not Verdict.VALID:  # the explanation looks at the replies again
-            recorded = without_repeated_keys(model, recorded, initial)
+        if has_keys(model, operations) and result.verdict is not Verdict.VALID:
+            recorded = without_repeated_keys(model, recorded, initial)  # for the explanation
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.command.initial_hint import suggest_initial
 

@@ -8,8 +8,7 @@ An ok operation got a reply, but the reply may be a rejection. These replies ack
     an identifier                   a string without spaces that has a digit or random letters
     an HTTP status of success       200 or "201 Created"
     a list of these
-    an object with an outcome       such as {"ok": true} or {"status": 200}, with any other fields except an error
-    an object of identifiers        ``IDENTIFIER_FIELDS``, and names such as ``message_id``
+    an object                       unless a field in it is false, names an error, or has a status of another kind
 
 Some models also know a rejection, such as false for a held mutex. Any other reply, such as "full", raises
 ``HistoryError``, because a wrong guess would give a wrong verdict. An operation of unknown outcome may have any reply.
@@ -23,7 +22,7 @@ from typing import Any
 
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
-from linearizability.values import Keyword, as_integer, as_key, equal, literal
+from linearizability.values import Keyword, as_integer, as_key, equal, field_name, literal, scalars
 from linearizability.values.maps import MAP_TYPES
 
 KAFKA_WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
@@ -44,14 +43,12 @@ SUCCESS_WORDS = frozenset(
 
 SUCCESS_STATUS = re.compile(r"20[0124](?: [A-Za-z ]+)?")
 
+SUCCESS_TEXT = re.compile(r"\+OK|\w+_ok|(?:INSERT \d+|UPDATE|DELETE) [1-9]\d*")
+"""Matches the replies of Redis, Maelstrom and SQL databases that mean success."""
+
 STATUS_FIELDS = frozenset(("status", "status_code", "statusCode", "code", "result"))
 
-ERROR_FIELDS = ("error", "errors", "exception")
-
-IDENTIFIER_FIELDS = frozenset(
-    ("header", "key", "id", "version", "revision", "rev", "etag", "token", "index", "offset", "position", "timestamp")
-)
-"""Fields that identify an update, whatever their value."""
+ERROR_FIELD = re.compile(r"(?<![a-z])(?:err|Err)|Error|(?i:exception|fail|refus|reject|denied|conflict|reason)")
 
 IDENTIFIER = re.compile(r"(?=.*[0-9])\S+|(?=(?:.*?[a-z][A-Z]){3})\S{16,}")
 """Matches a string that is neither a word nor a sentence. Few camel-case names have four or more words."""
@@ -85,20 +82,41 @@ def is_success_status(output: Any) -> bool:
     return type(status) in (int, str) and SUCCESS_STATUS.fullmatch(str(status)) is not None
 
 
+def reports_success(output: Any, sent: Any) -> bool:
+    """Return whether a reply is a status of success, or an acknowledgment with a field such as ``"ok": true``."""
+    if not isinstance(output, MAP_TYPES):
+        return is_success_status(output)
+    return any(output.get(name) is True for name in SUCCESS_WORDS) and _is_success_object(output, sent)
+
+
 def _is_success(status: Any) -> bool:
     word = status.name if isinstance(status, Keyword) else status
-    return word is True or is_success_status(word) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
+    if isinstance(word, str) and (word.lower() in SUCCESS_WORDS or SUCCESS_TEXT.fullmatch(word)):
+        return True
+    return word is True or is_success_status(word)
 
 
 def _is_success_object(reply: Mapping[Any, Any], sent: Any) -> bool:
-    if any(map(reply.get, ERROR_FIELDS)) or not equal(reply.get("value", sent), sent):
-        return False
+    return equal(reply.get("value", sent), sent) and not _denies(reply, sent)
 
-    outcomes = [is_acknowledgment(value, sent) for name, value in reply.items() if name in SUCCESS_WORDS]
-    outcomes += [_is_success(value) for name, value in reply.items() if name in STATUS_FIELDS]
-    if outcomes:
-        return all(outcomes)
-    return all(name in IDENTIFIER_FIELDS or name == "value" or str(name).endswith("_id") for name in reply)
+
+def _denies(reply: Mapping[Any, Any], sent: Any) -> bool:
+    """Return whether a field may mean a rejection. What only repeats the request does not."""
+    repeated = sent if isinstance(sent, MAP_TYPES) else {}
+    for name, value in reply.items():
+        if equal(value, sent) or equal(value, repeated.get(name, ABSENT)):
+            continue
+        if value is False or (value and ERROR_FIELD.search(field_name(name))):
+            return True
+        if isinstance(value, MAP_TYPES):
+            is_denied = _denies(value, sent)
+        elif name in STATUS_FIELDS:
+            is_denied = not _is_success(value)
+        else:
+            is_denied = name in SUCCESS_WORDS and not is_acknowledgment(value, sent)
+        if is_denied:
+            return True
+    return False
 
 
 def invalid_value(op: Operation, advice: str, problem: str = "") -> HistoryError:
@@ -158,9 +176,9 @@ def keys_in(operations: Sequence[Operation], known: tuple[str, ...]) -> Iterator
 
 
 def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...]) -> None:
-    """Raise ``HistoryError`` if a get or delete has no key, or wraps one that was written alone, as in ``[key, null]``.
+    """Raise ``HistoryError`` if gets and deletes give their keys in another form than updates, as in ``[key, null]``.
 
-    Such a request would find nothing, and so hide every lost write.
+    That is evident if one wraps a written key, or if none names a written key. They would hide every lost write.
     """
     suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
     suspects = [op for op in suspects if key_and_value(op)[0] is op.input[1]]
@@ -169,14 +187,16 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
 
     keys = list(keys_in([op for op in operations if op.input[0] not in KEY_ONLY], known))
     written = set(map(as_key, keys))
+    texts = set(map(str, keys))
+    finds_none = written.isdisjoint(map(as_key, keys_in([op for op in operations if op.input[0] in KEY_ONLY], known)))
     kinds = {AMBIGUOUS.get(type(key)) for key in keys}
     for op in suspects:
         key = op.input[1]
         kind = AMBIGUOUS[type(key)]
-        parts = key.values() if kind == "object" else key or ()
-        wraps_key = not written.isdisjoint(map(as_key, parts))
+        parts = [*map(as_key, key)] if kind == "list" else []
+        wraps_key = key is None or not (written.isdisjoint(parts) and texts.isdisjoint(map(str, scalars(key))))
         is_pair = kind == "list" and len(key) == 2 and key[1] is None
         is_foreign = bool(kinds) and kind not in kinds
-        if as_key(key) not in written and (wraps_key or key is None) and (is_foreign or is_pair):
+        if as_key(key) not in written and (wraps_key or finds_none) and (is_foreign or is_pair):
             advice = 'Give the key alone, or {"key": key}; use the second form if this value is the key'
             raise invalid_value(op, advice, ", which was not written as a key")

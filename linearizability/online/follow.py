@@ -107,6 +107,11 @@ def follow(
                 end = _poll(tail, watcher, sleep, on_wait)
             except KeyboardInterrupt:
                 end = StopReason.INTERRUPT
+            except HistoryError:  # a store of strings refuses an entry
+                partial = tail.history()
+                if strips_keys or partial is None or not repeats_keys(model, partial.operations, initial):
+                    raise
+                return watch(model, prepare, initial, strips_keys=True)
 
         recorded = tail.final_history() if end is not StopReason.INTERRUPT else _reread(path, format, tail.offset)
         if recorded is None:  # no format was recognized so far: read the whole file, or raise its error

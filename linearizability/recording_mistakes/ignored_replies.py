@@ -15,6 +15,10 @@ from linearizability.models.register import register_access
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.recording_mistakes.misread_warnings import REGISTERS, built_in_base, inside_keys_and_level
 from linearizability.values import Keyword, as_integer, as_value, equal, literal
+from linearizability.values.maps import MAP_TYPES
+
+NO_AMOUNTS = ("ok", "id", "key", "version", "revision", "rev", "token", "index", "offset", "position", "timestamp")
+"""The fields of a reply that cannot be the value of a counter or an account."""
 
 MIN_SHARE_OF_VALUES = 0.5
 """A few versions may equal values by chance, and a broken store may return a few values that nobody wrote."""
@@ -41,7 +45,9 @@ def ignored_replies(model: Model[Any], operations: Sequence[Operation]) -> Ignor
     if isinstance(inner, WithReplies):
         ignored = [op for op in ignored if not inner.reads_reply(op)]
     ignored = [op for op in ignored if _is_informative(base.name, op)]
-    if not ignored or _have_only_statuses(model, operations, {op.input[0] for op in ignored}):
+    if any(is_success_status(op.output) for op in ignored) and _has_no_other_numbers(model, operations, updates.names):
+        ignored = [op for op in ignored if not is_success_status(op.output)]
+    if not ignored:
         return None
 
     first = ignored[0]
@@ -66,11 +72,11 @@ def ignored_replies(model: Model[Any], operations: Sequence[Operation]) -> Ignor
     return Ignored(description, advice, _may_be_results(base.name, model, operations, ignored), readers)
 
 
-def _have_only_statuses(model: Model[Any], operations: Sequence[Operation], names: Container[str]) -> bool:
-    """One other reply is enough to doubt the rest: a counter may well reply 100, 200 and 200."""
+def _has_no_other_numbers(model: Model[Any], operations: Sequence[Operation], names: Container[str]) -> bool:
+    """Return whether each number that an update returned is a status. A counter may well reply 100, 200 and 200."""
     answered = (op for op in operations if op.outcome is OK and op.input[0] in names)
     replies = (_without_key(model, op).output for op in answered)
-    return all(reply is None or reply is UNKNOWN or is_success_status(reply) for reply in replies)
+    return all(map(is_success_status, filter(_is_number, replies)))
 
 
 def _may_be_results(
@@ -78,13 +84,32 @@ def _may_be_results(
 ) -> bool:
     """Return whether the replies of the ``updates`` could be values of the object, lengths or tokens."""
     if name not in (*REGISTERS, *STORES):
-        has_numeral = any(isinstance(op.output, str) and op.output.removeprefix("-").isdecimal() for op in updates)
-        return has_numeral or any(type(as_integer(op.output)) in (int, bool) for op in updates)
-    if any(op.input[0] == "append" for op in operations):  # which makes values that no request has
-        return any(isinstance(op.output, str) for op in updates)
-    if name == "map" and {as_value(op.output) for op in updates} == {1}:  # the number of keys added or deleted
+        totals = name in ("counter", "bank") and any(map(_has_amount, (op.output for op in updates)))
+        return totals or any(op.output is True or _is_number(op.output) for op in updates)
+
+    names = {op.input[0] for op in updates}
+    if names == {"delete"} and all(op.output == 1 for op in updates):  # the number of deleted keys
         return True
-    return _share_of_values(model, operations, {op.input[0] for op in updates}) >= MIN_SHARE_OF_VALUES
+    written = (key_and_value(op)[1] if name in STORES else op.input[1] for op in updates)
+    if "delete" not in names and {*map(_type_of, written)}.isdisjoint(_type_of(op.output) for op in updates):
+        return False
+    has_appends = any(op.input[0] == "append" for op in operations)  # which make values that no request has
+    return has_appends or _share_of_values(model, operations, names) >= MIN_SHARE_OF_VALUES
+
+
+def _is_number(reply: Any) -> bool:
+    return reply.removeprefix("-").isdecimal() if isinstance(reply, str) else _type_of(reply) is int
+
+
+def _has_amount(reply: Any) -> bool:
+    fields = reply.items() if isinstance(reply, MAP_TYPES) else ()
+    return any(_is_number(value) and name not in NO_AMOUNTS and not is_success_status(value) for name, value in fields)
+
+
+def _type_of(value: Any) -> type:
+    if isinstance(value, MAP_TYPES):
+        return dict
+    return list if type(value) is tuple else type(as_integer(value))
 
 
 def _share_of_values(model: Model[Any], operations: Sequence[Operation], names: Container[str]) -> float:

@@ -7,7 +7,7 @@ signs that need a second check.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast
@@ -60,8 +60,6 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
     warnings = [*field_warnings(model, operations), *result.warnings]
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         _reject_replies_without_key(model, operations)
-    if isinstance(model, Keyed) and model.place.is_beside:
-        warnings += _unshared_keys(operations)
     base = None if isinstance(model, Keyed) else built_in_base(model)
     if result.verdict is not Verdict.UNKNOWN and base is not None:
         warnings += _warnings(model, base, operations, result.verdict)
@@ -118,13 +116,6 @@ def built_in_base(model: Model[Any]) -> Model[Any] | None:
 def inside_keys_and_level(model: Model[Any]) -> Model[Any]:
     inner = model.model if isinstance(model, Keyed) else model
     return inner.model if inner.orders_all_keys and isinstance(inner, ModelWrapper) else inner
-
-
-def _unshared_keys(operations: Sequence[Operation]) -> list[str]:
-    first_users: dict[Hashable, Operation] = {}
-    if any(first_users.setdefault(as_key(op.key), op) is not op for op in operations) or len(first_users) < 2:
-        return []
-    return ["no two calls have the same 'key'. If that field identifies a request and not an object, rename it"]
 
 
 def _ignored_arguments(base: Model[Any], operations: Sequence[Operation]) -> list[str]:

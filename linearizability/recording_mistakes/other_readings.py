@@ -21,7 +21,7 @@ from linearizability.models.reply_modes import UPDATES, WithReplies
 from linearizability.recording_mistakes.ignored_replies import ignored_replies
 from linearizability.recording_mistakes.key_shapes import Keys, requested_keys, standard_keys, with_keys_moved
 from linearizability.recording_mistakes.misread_warnings import KEYED_MODELS, built_in_base, has_misplaced_value
-from linearizability.recording_mistakes.recorded_keys import is_one_object, keys_identify_requests
+from linearizability.recording_mistakes.recorded_keys import is_one_object, may_name_objects
 from linearizability.values import equal
 from linearizability.verdict import Result, Verdict
 
@@ -31,7 +31,7 @@ Judge: TypeAlias = Callable[[Model[Any], Sequence[Operation]], Verdict]
 LOGS = ("log", "logs", "joined-logs")
 APPENDS = ("append", "append_if")
 
-KEY_FIELDS = ("key", "id")
+KEY_FIELDS = ("key", "k", "id", "name", "path", "register")
 """In a history that is valid as one object, any other field of a read may name its client or its node."""
 
 
@@ -98,8 +98,8 @@ def _readings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
     if isinstance(model, Keyed):
         return
 
-    if verdict is Verdict.INVALID and is_one_object(model) and keys_identify_requests(operations):
-        advice = "No two calls have the same one. Give --partition key if it does, and otherwise rename the field"
+    if is_one_object(model) and may_name_objects(operations, verdict):
+        advice = "No two kinds of operation share one. Give --partition key if it does, and otherwise rename the field"
         yield Reading(Keyed(model, "key"), operations, "'key' names an object", advice)
 
     base = built_in_base(model)

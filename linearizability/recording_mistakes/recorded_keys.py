@@ -1,7 +1,7 @@
 """Applies a model of one object to each ``Operation.key``, if nobody has asked for that.
 
-The field ``key`` names an object, with two exceptions. It belongs to a message if some kind of operation lacks it, and
-no two kinds share one. It identifies a request if many calls succeeded, each with another key.
+The field ``key`` names an object if two kinds of operation share one, such as a write and a read. Otherwise a check
+by key would test next to nothing, and the field may as well identify a request or a message.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from typing import Any
 from linearizability.history import OK, Operation
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
-from linearizability.models.keyed import Keyed
+from linearizability.models.keyed import Keyed, place_of
 from linearizability.recording_mistakes.key_shapes import standard_keys
 from linearizability.subclass_overrides import own_methods
 from linearizability.values import as_key, is_transaction
+from linearizability.verdict import Verdict
 
 SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
 """Operations that name their own keys or concern all. Splitting them by another key could hide a violation."""
@@ -37,24 +38,26 @@ def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Mo
     return Keyed(model, "key") if is_one_object(model) and keys_name_objects(operations) else model
 
 
+def has_keys(model: Model[Any], operations: Sequence[Operation]) -> bool:
+    return place_of(model) is not None or any(op.key is not None for op in operations[:1])
+
+
 def keys_name_objects(operations: Sequence[Operation]) -> bool:
-    names = _names_with_keys(operations)
-    if not names:
+    if not _names_with_keys(operations):
         return False
     first_names: dict[Hashable, str] = {}
-    if any(first_names.setdefault(as_key(op.key), op.input[0]) != op.input[0] for op in _keyed(operations)):
-        return True
-    return all(op.input[0] in names for op in operations) and not _are_all_different(operations)
+    return any(first_names.setdefault(as_key(op.key), op.input[0]) != op.input[0] for op in _keyed(operations))
 
 
-def keys_identify_requests(operations: Sequence[Operation]) -> bool:
+def may_name_objects(operations: Sequence[Operation], verdict: Verdict) -> bool:
+    """Return whether every kind of operation has keys, so that a verdict which ignores them must also hold by key."""
     names = _names_with_keys(operations)
-    return bool(names) and all(op.input[0] in names for op in operations) and _are_all_different(operations)
+    if not names or any(op.input[0] not in names for op in operations):
+        return False
 
-
-def _are_all_different(operations: Sequence[Operation]) -> bool:
     keys = [as_key(op.key) for op in _keyed(operations) if op.outcome is OK]  # a retry repeats the id of its request
-    return len(set(keys)) == len(keys) >= MIN_REQUEST_IDS
+    are_request_ids = len(set(keys)) == len(keys) >= MIN_REQUEST_IDS
+    return verdict is not Verdict.VALID or not are_request_ids
 
 
 def have_several_keys(operations: Iterable[Operation]) -> bool:

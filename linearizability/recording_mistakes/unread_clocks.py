@@ -23,7 +23,8 @@ from linearizability.model import INITIAL
 from linearizability.values import Tagged, field_name, literal
 
 TIME_NAME = re.compile(
-    r"time|stamp|clock|\b(?:t|ts|at|when|now|date|epoch|start(?:ed)?|begin|end(?:ed)?|[mun]s|(?:milli|micro|nano)s)\b"
+    r"(?:time|stamp|clock)\b|\b(?:t|ts|at|when|now|date|epoch|wall|mono(?:tonic)?|elapsed|perf counter"
+    r"|start(?:ed)?|begin|end(?:ed)?|[mun]s|[mun]?secs?|(?:milli|micro|nano)?seconds|(?:milli|micro|nano)s)\b"
 )
 """Matches the name of a time, in lowercase and with spaces between its words."""
 

@@ -14,7 +14,16 @@ from linearizability.history import OK, Operation, by_end
 from linearizability.model import Model
 from linearizability.root_causes.failing_part import conflict_of, failing_part
 from linearizability.vacuity import is_update
-from linearizability.values import ByContent, Keyword, describe_request, literal, reference, shorten, value_key
+from linearizability.values import (
+    ByContent,
+    Keyword,
+    as_integer,
+    describe_request,
+    literal,
+    reference,
+    shorten,
+    value_key,
+)
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, reason_of
 
@@ -85,4 +94,4 @@ def _text(leaf: Any) -> str:
         return leaf.decode(errors="replace")
     if isinstance(leaf, Keyword):
         return leaf.name
-    return leaf if isinstance(leaf, str) else literal(leaf)
+    return leaf if isinstance(leaf, str) else literal(as_integer(leaf))

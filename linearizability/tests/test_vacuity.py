@@ -274,6 +274,11 @@ def test_the_verdict_is_unknown_if_most_keys_that_were_read_got_no_answer(answer
     assert f"in {silent} of {answered + silent} partitions" in " ".join((result.reason, *result.warnings))
 
 
+def test_keys_that_were_read_only_while_empty_do_not_outweigh_the_silent_ones():
+    empty = [Operation(key, 0, -2 * key, 1 - 2 * key, ("read", [key, None]), [key, None]) for key in range(10, 20)]
+    assert check(Keyed(find("register"), "0"), [*empty, *keys_read(1, 2)]).verdict == "unknown"
+
+
 @pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.UNKNOWN])
 @pytest.mark.parametrize(("f", "is_final"), [("read", True), ("final-read", False)])
 @pytest.mark.parametrize(("retried", "verdict"), [("a", "unknown"), ("b", "valid")])
@@ -284,6 +289,9 @@ def test_a_key_whose_final_reads_got_no_answer_gives_unknown(outcome, f, is_fina
     result = check(Keyed(find("counter"), "0"), history)
     assert result.verdict == verdict
     assert ("no final read of key 'b'" in result.reason) == (verdict == "unknown")
+
+    later = Operation(99, 0, 990, 991, ("read", ["b", None]), ["b", 4])
+    assert check(Keyed(find("counter"), "0"), [*history, later]).verdict == "valid"
 
 
 @pytest.mark.parametrize(("outcome", "warnings"), [(Outcome.FAIL, 0), (Outcome.UNKNOWN, 1)])

@@ -12,7 +12,7 @@ A message of unknown outcome is due only in a final poll that began after its co
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from linearizability.history import FAIL, OK, Operation, Process
@@ -70,16 +70,22 @@ def _late_poll(logs: Logs, committed: Sequence[Entry], unconfirmed: Sequence[Ent
         if send.key in last_acks and send.op.outcome is OK:
             last_acks[send.key] = max(last_acks[send.key], send.op.ret or 0)
 
-    # A poll asks for the keys that its client was given last. In a history without assignments, it asks for all.
+    def earliest(keys: Iterable[str]) -> float:
+        return min((last_acks.get(key, math.inf) for key in keys), default=math.inf)
+
+    # A poll asks for the keys that its client was given last, and for those that it has received since. In a history
+    # without assignments, it asks for all.
     has_assignments = any(call.keys is not None for call in logs.calls)
-    due_by_default = math.inf if has_assignments else min(last_acks.values(), default=math.inf)
+    due_by_default = math.inf if has_assignments else earliest(last_acks)
     due: dict[Process, float] = {}
     for call in ticking(logs.calls, logs.tick):
         op = call.op
         if call.keys is not None and op.outcome is not FAIL:
-            due[op.process] = min((last_acks.get(key, math.inf) for key in call.keys), default=math.inf)
-        elif call.has_polled and op.outcome is OK and op.call > due.get(op.process, due_by_default):
-            return op
+            due[op.process] = earliest(call.keys)
+        elif call.has_polled and op.outcome is OK:
+            due[op.process] = min(due.get(op.process, due_by_default), earliest(entry.key for entry in call.polled))
+            if op.call > due[op.process]:
+                return op
     return None
 
 

@@ -18,10 +18,10 @@ from linearizability.history import READ, UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import (
-    is_success_status,
     is_word,
     parse_request,
     reject_reply,
+    reports_success,
     require_acknowledgment,
 )
 from linearizability.models.register import fast_path
@@ -214,7 +214,7 @@ def require_cas_reply(op: Operation, sent: Any) -> None:
     output = op.output
     is_success = output is None or output is True or output is UNKNOWN
     is_known = is_success or is_mismatch(output) or equal(output, sent)
-    if not (is_known or is_word(output, "ok") or is_success_status(output)):
+    if not (is_known or is_word(output, "ok") or reports_success(output, sent)):
         expected = 'null, true, "ok", 200 or the pair itself if the value was set, or false or "mismatch" if not'
         reject_reply(op, expected)
 

@@ -63,7 +63,7 @@ def test_replies_are_checked(name, meaning, before, requested, right, wrong):
         ("register", ("write", [1]), [None, (1,)], [None, (6,)], "--replies old-value"),
         ("kv", ("append", ["k", "v1"]), ["v1", "v1v1"], ["v1", "v1v2"], "--replies new-value"),
         ("set", ("add", 1), [True, False], [True, True], "--replies changed"),
-        ("map", ("put", ["k", "a"]), [1], [1, 1], "--replies changed"),
+        ("map", ("delete", "k"), [], [1, 1], "--replies changed"),
         ("map", ("delete", "k"), [None], [None, "v1"], "--replies old-value"),
         ("queue", ("enqueue", "a"), [1, 2], [1, 1], "--replies new-length"),
         ("bank", PAY, [], [9, 9], "--replies new-value"),

@@ -16,7 +16,7 @@ REFUSED = [
     *[
         (name, [PUT, (("get", key), nothing)], "Give the key alone")
         for name, nothing in (("kv", ""), ("kv-whole", ""), ("map", None))
-        for key in (["k", None], ("k",), ["k", ""], {"k": "k"}, None)
+        for key in (["k", None], ("k",), ["k", ""], {"k": "k"}, {"pk": {"S": "k"}}, {"path": "/k"}, None)
     ],
     ("map", [PUT, (("delete", ["k", None]), False)], "Give the key alone"),
     ("map", [(("put", {"key": "k", "val": 1}), None)], '"value": value'),

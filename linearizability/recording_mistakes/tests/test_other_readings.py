@@ -8,6 +8,7 @@ import pytest
 
 from linearizability import HistoryError, check, formats
 from linearizability.models import find
+from linearizability.models.keyed import Keyed
 from linearizability.recording_mistakes.tests.test_unread_fields import END_OF_RUN, calls, edn, renamed
 from linearizability.recording_mistakes.tests.test_unread_fields import checked as checked
 from linearizability.tests.support import sequence
@@ -218,7 +219,7 @@ def test_an_argument_that_no_update_has_is_a_hint_beside_the_violation(name, ste
     assert "which was not read. If it names one of several objects" in result.warnings[0]
 
 
-@pytest.mark.parametrize("name", ["seq", "line_no", "attempt", "requests", "items_sent", "latency"])
+@pytest.mark.parametrize("name", ["seq", "line_no", "attempt", "requests", "items_sent", "times_retried"])
 @pytest.mark.parametrize(("seen", "verdict"), [(None, "valid"), (1, "invalid")])
 def test_numbers_under_another_name_are_no_clock_but_dates_are(checked, name, seen, verdict):
     def records(form):
@@ -229,12 +230,23 @@ def test_numbers_under_another_name_are_no_clock_but_dates_are(checked, name, se
     assert checked(records("2027-01-01T00:00:{}Z".format), model="register")[0] == "refused"
 
 
-@pytest.mark.parametrize("name", ["t", "ts", "@timestamp", "walltime", "createdAt", "mono_ns", "EPOCH-MS", "t0"])
+@pytest.mark.parametrize("name", ["ts", "@timestamp", "walltime", "createdAt", "mono_ns", "EPOCH-MS", "t0", "mono"])
 def test_numbers_under_the_name_of_a_time_are_a_clock(checked, name):
     assert checked(renamed(stamped(READ_FIRST[None], 30, 40, 10, 20), "at", name), model="register")[0] == "refused"
 
 
-SUCCESSES = [200, 204.0, "201 Created", "accepted", {"status": 202}, {"ok": True, "node": "n1"}, {"job_id": "abc"}]
+SUCCESSES = [
+    200,
+    204.0,
+    "201 Created",
+    "accepted",
+    "+OK",
+    "UPDATE 1",
+    {"status": 202},
+    {"ok": True, "node": "n1", "error": None},
+    {"type": "write_ok"},
+    {"ETag": "a7", "ResponseMetadata": {"HTTPStatusCode": 200, "RetryAttempts": 0}},
+]
 
 
 @pytest.mark.parametrize("reply", SUCCESSES)
@@ -263,6 +275,11 @@ def test_a_status_acknowledges_an_update(name, update, query, wrong, reply):
         {"status": 200, "error": "full"},
         {"ok": True, "value": 2},
         {"reason": "full"},
+        {"status": 200, "locked": False},
+        {"status": 200, "body": {"Error": "full"}},
+        {"ok": 1, "writeErrors": [{"code": 11000}]},
+        {"error_id": 7},
+        "UPDATE 0",
     ],
 )
 def test_a_reply_that_may_deny_the_update_is_refused(reply):
@@ -270,8 +287,29 @@ def test_a_reply_that_may_deny_the_update_is_refused(reply):
         check(find("register"), sequence((("write", 1), reply), (("read", None), None)))
 
 
-def test_a_status_acknowledges_a_compare_and_set():
-    assert check(find("cas-register"), sequence((("cas", [None, 1]), 200), (("read", None), 1))).verdict == "valid"
+@pytest.mark.parametrize("reply", [200, {"succeeded": True}])
+def test_a_status_acknowledges_a_compare_and_set(reply):
+    assert check(find("cas-register"), sequence((("cas", [None, 1]), reply), (("read", None), 1))).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    ("model", "steps"),
+    [
+        (find("mutex"), [acquire(None, 200), acquire(None, False), (("release", None), 204)]),
+        (find("queue"), [(("enqueue", 1), 202), (("enqueue", 2), "ok"), (("dequeue", None), 1)]),
+        (find("map"), [(("put", ["k", "a"]), {"id": 7}), (("put", ["k", "b"]), None), (("get", "k"), "b")]),
+        (find("map"), [(("put", ["k", "a"]), 1), (("put", ["k", "b"]), 1), (("delete", "k"), 1), (("get", "k"), None)]),
+        (find("register"), [(("write", {"on": False}), {"on": False, "at": 7}), (("read", None), {"on": False})]),
+        (Keyed(find("register"), "0"), [(("write", ["x", 1]), 200), (("read", ["x", None]), ["x", 1])]),
+    ],
+)
+def test_the_usual_replies_of_real_services_get_a_verdict(model, steps):
+    assert check(model, sequence(*steps)).verdict == "valid"
+
+
+def test_a_total_inside_an_object_is_a_result():
+    with pytest.raises(HistoryError, match="not checked"):
+        check(find("counter"), sequence(*[(("add", 2), {"ok": True, "total": 2})] * 2))
 
 
 def test_new_values_that_pass_through_a_status_are_still_results():

@@ -24,7 +24,7 @@ def store(reply, last, stored=lambda key, value: value):
 
 
 @pytest.mark.parametrize("entry", ENTRIES)
-@pytest.mark.parametrize("options", [{}, {"model": "kv"}, {"model": "map", "follow": True}])
+@pytest.mark.parametrize("options", [{}, {"model": "kv"}, *({"model": name, "follow": True} for name in ("kv", "map"))])
 @pytest.mark.parametrize(("last", "verdict"), [("3", "valid"), ("1", "invalid"), (None, "invalid")])
 def test_a_reply_that_repeats_the_key_shows_its_value(checked, entry, options, last, verdict):
     assert checked(store(entry, last), **options)[0] == verdict
@@ -41,11 +41,27 @@ def test_a_map_that_returns_only_a_part_of_a_stored_entry_is_invalid(checked):
     assert checked(store(lambda key, value: value, "3", ENTRIES[0]), model="map")[0] == "invalid"
 
 
+def test_the_rest_of_a_deleted_entry_is_no_absent_value():
+    put = ("put", ["x", {"key": "x", "value": 1}])
+    steps = [(put, None), (("delete", "x"), None), (("get", "x"), {"key": "x"})]
+    assert check(find("map"), sequence(*steps)).verdict == "invalid"
+
+
+def test_a_register_with_a_single_key_may_repeat_it(checked):
+    rows = [("write", 1, None, {"key": "a"}), ("read", None, ["a", 1], {"key": "a"})]
+    assert checked(calls(*rows), model="register")[0] == "valid"
+
+
+def test_a_reply_is_no_entry_if_others_have_the_bare_value():
+    steps = [(("put", ["x", 1]), None), (("get", "x"), ["x", 1]), (("get", "x"), 1)]
+    assert check(find("map"), sequence(*steps)).verdict == "invalid"
+
+
 def test_an_initial_value_may_be_an_entry():
     assert check(find("map"), sequence((("get", "a"), ["a", 1])), initial={"a": ["a", 1]}).verdict == "valid"
 
 
-@pytest.mark.parametrize(("reply", "verdict"), [({"key": "b"}, "valid"), (["a", None], "invalid")])
+@pytest.mark.parametrize(("reply", "verdict"), [({"key": "b", "found": False}, "valid"), (["a", None], "invalid")])
 def test_an_entry_must_have_the_key_of_its_request(reply, verdict):
     assert check(find("map"), sequence((("put", ["a", 1]), None), (("get", "b"), reply))).verdict == verdict
 

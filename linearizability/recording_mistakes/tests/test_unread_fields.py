@@ -113,11 +113,11 @@ def test_key_that_repeats_the_value_changes_nothing(checked, follow):
 
 
 @pytest.mark.parametrize("options", [{}, {"model": "register"}])
-@pytest.mark.parametrize(("seen", "verdict"), [(None, "valid"), (1, "invalid")])
-def test_a_key_names_an_object_although_no_read_shares_it_with_a_write(checked, seen, verdict, options):
-    actual, messages = checked(calls(("write", 1, 1, X), ("read", None, seen, Y)), **options)
-    assert actual == verdict
-    assert "no two calls have the same 'key'" in messages
+@pytest.mark.parametrize("seen", [None, 1])
+def test_keys_that_may_be_request_ids_give_no_verdict_that_depends_on_them(checked, seen, options):
+    verdict, messages = checked(calls(("write", 1, 1, X), ("write", 1, 1, X), ("read", None, seen, Y)), **options)
+    assert verdict == "refused"
+    assert "--partition key" in messages
 
 
 @pytest.mark.parametrize(
@@ -125,6 +125,7 @@ def test_a_key_names_an_object_although_no_read_shares_it_with_a_write(checked, 
     [
         ("counter", calls(("add", 1, 1, X), ("add", 1, 1, Y), ("read", None, 2)), "valid"),
         ("map", calls(("put", ["a", 1], None, X), ("get", "a", None, Y)), "invalid"),
+        ("register", calls(("write", 1, 1, X), ("read", None, 2, Y)), "invalid"),
         ("", calls(("write", [1, 1], None, X), ("write", [2, 2], None, Y), ("read", [1, None], [1, 1], Y)), "valid"),
     ],
 )
@@ -207,7 +208,7 @@ def test_ten_keys_that_all_differ_identify_requests(checked, options, seen, verd
     actual, messages = checked([*records, END_OF_RUN], **options)
     assert actual == verdict
     assert "'key' was not read" in messages
-    assert checked([*records[:-2], END_OF_RUN], **options)[0] == "invalid"
+    assert checked([*records[:-2], END_OF_RUN], **options)[0] == ("refused" if seen == 1 else "invalid")
 
 
 def test_keys_that_all_differ_give_no_violation_that_depends_on_them(checked):
@@ -239,8 +240,10 @@ def test_error_of_a_model_names_the_unread_fields(checked):
     assert "'expected' was not read" in messages
 
 
-def test_locks_with_other_keys_are_other_locks(checked):
-    assert checked(calls(("acquire", None, None, X), ("acquire", None, None, Y)))[0] == "valid"
+def test_doubtful_keys_do_not_rule_out_a_candidate(checked):
+    verdict, messages = checked(calls(("acquire", None, None, X), ("acquire", None, None, Y)))
+    assert verdict == "refused"
+    assert "--model" not in messages
 
 
 def test_clock_that_agrees_with_the_lines_only_warns(checked):

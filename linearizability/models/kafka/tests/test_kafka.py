@@ -161,6 +161,7 @@ def test_subscriptions_allow_jumps_only_between_polls():
     "calls",
     [
         [assign(1, "k"), *THREE_SENDS, by(1, poll(A, B)), by(1, poll())],  # it may lag
+        [assign(2, "other"), *THREE_SENDS, by(1, poll(A, B)), by(1, poll())],  # it needs no assignment
         [*THREE_SENDS, assign(1, "k", f="subscribe"), by(1, poll(A, B)), by(1, poll())],
         [*THREE_SENDS, assign(1, "k"), by(1, poll(A, B)), by(1, ([["poll"]], [["poll"]]))],  # no result is recorded
     ],
