@@ -8,7 +8,7 @@ import random
 import re
 import zlib
 from collections import Counter
-from itertools import combinations, count, product
+from itertools import combinations, count, permutations, product
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -129,8 +129,10 @@ def test_every_grouping_has_its_camps_and_its_outlier(size):
         assert sample.outlier == lone_dissenter(outputs)
 
 
+@pytest.mark.parametrize("saved_bytes", [8, digest_calls.SAVED_BYTES])
 @pytest.mark.parametrize("group", LOOKALIKES, ids=range(len(LOOKALIKES)))
-def test_lookalikes_differ_at_the_beginning_in_the_middle_and_at_the_end(group):
+def test_lookalikes_differ_at_the_beginning_in_the_middle_and_at_the_end(group, saved_bytes, monkeypatch):
+    monkeypatch.setattr(digest_calls, "SAVED_BYTES", saved_bytes)
     rng = random.Random(1)
     beyond = b"x" * (PIPE_BYTES + 1)
     for before, after in [(b"", b"x"), (b"x", b""), (b"x\n", b""), (b"x", b"x"), (beyond, b""), (beyond, beyond)]:
@@ -300,6 +302,18 @@ async def test_progress_of_any_member_counts_even_toward_what_another_has_printe
         answers[slow] = lambda at_s: b"%d" % min(9 + at_s // 5, 13)
         comparison = await compare(answering(answers, random.Random(slow)), answers, quiet_s=7, patience_s=20)
         assert comparison.end is End.EQUAL
+
+
+@pytest.mark.parametrize("size", [3, 5, 7])
+async def test_any_member_that_stays_behind_differs_although_it_agreed_at_first(size, autojump_clock):
+    """The first sample blames another member, which then catches up."""
+    nodes = range(1, size + 1)
+    for stuck, late in permutations(nodes, 2):
+        answers = dict.fromkeys(nodes, lambda at_s: b"2" if at_s else b"1")
+        answers[stuck] = lambda at_s: b"1"
+        answers[late] = lambda at_s: b"2" if at_s else b"0"
+        comparison = await compare(answering(answers, random.Random(stuck)), nodes, quiet_s=0.1, patience_s=1)
+        assert (comparison.end, comparison.sample.outlier) == (End.DIFFERENT, stuck)
 
 
 # --- the check ---

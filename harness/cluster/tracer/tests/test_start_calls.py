@@ -1,5 +1,7 @@
 """Real programs under the tracer that lists and disturbs the file calls of a start."""
 
+import shlex
+import shutil
 import subprocess
 import sys
 from errno import EIO, EMFILE, ENOMEM, ENOSPC
@@ -109,3 +111,32 @@ def test_shell_gets_no_error_but_is_killed_with_its_children_before_its_change(s
     trace, _ = start(command, list(trace.possible)[-1])
     assert trace.hit == "write log"
     assert (tmp_path / "node/log").read_text() == ""
+
+
+def in_shell(program, name, following, is_replaced):
+    look = f"[ -e {name}.%s ]"
+    run = f"{'exec ' * is_replaced}{shlex.join(following)}"
+    return [program, "-c", f"{look % 'before'}; {run}; {look % 'after'}"]
+
+
+def in_python(program, name, following, is_replaced):
+    look = f"os.access('{name}.%s', 0)"
+    run = "os.execv(c[0], c)" if is_replaced else "os.waitpid(os.posix_spawn(c[0], c, {}), 0)"
+    code = f"import posix as os; c = {following}; {look % 'before'}; {run}; {look % 'after'}"
+    return [program, *python(code)[1:]]
+
+
+@pytest.mark.parametrize("is_replaced", [True, False], ids=["exec", "child"])
+def test_a_call_can_fail_exactly_if_no_shell_makes_it_whatever_ran_before(is_replaced, start, tmp_path):
+    """Shells and Python start each other, and each looks up a name before and after. Both have misleading names."""
+    (tmp_path / "store").symlink_to(shutil.which("sh"))
+    (tmp_path / "sh").symlink_to(sys.executable)
+    command = [shutil.which("true")]
+    expected = set()
+    for name, wrap in zip("abcde", (in_python, in_shell, in_shell, in_python, in_shell), strict=True):
+        command = wrap(str(tmp_path / ("store" if wrap is in_shell else "sh")), name, command, is_replaced)
+        if wrap is in_python:
+            expected |= {f"{name}.before"} if is_replaced else {f"{name}.before", f"{name}.after"}
+
+    trace, _ = start(command)
+    assert {fault.kind.split()[1] for fault in trace.possible} == expected

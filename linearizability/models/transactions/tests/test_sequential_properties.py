@@ -18,7 +18,8 @@ from linearizability import UNKNOWN, HistoryError, Operation, Outcome, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 
-LONG = "x" * 300
+LONG = "x" * (2**16 + 1)
+MANY = range(150)
 
 LOOKALIKES = [
     [0, False, "", "0", [], {}, [0], "null", [None], "false"],
@@ -29,6 +30,9 @@ LOOKALIKES = [
     [-1, -2, 2**61 - 1, 0, 2**61, 1, 0.5, 1.5, 0.25, 1e-9],  # some have equal hashes, or round to the same integer
     ["a", "A", "a ", " a", "a/", "a/a", "b/a", "a\0", "á", "aa"],
     [[1, 2], [2, 1], [1, 2, 2], [12], ["1", 2], [[1], 2], [1, [2]], [1, 2, None], "1,2", [3]],
+    [[*MANY, number, *MANY] for number in range(10)],
+    [{f"field {at}": number if at == 71 else 0 for at in MANY} for number in range(10)],
+    [[{"a": [{"b": [{"c": [{"d": [number]}]}]}]}] for number in range(10)],
 ]
 """Each list has ten distinct values."""
 
@@ -105,6 +109,30 @@ def lagging_calls(random):
     return [Call(0, True, 9, 1), *calls, Call(0, False, 9, 1)]
 
 
+def caching_calls(random):
+    """Run processes on one copy. Then one reads other keys, and answers a read with what it last read or wrote."""
+    keys = random.randint(2, 3)
+    latest = [1] * keys
+    calls = [Call(0, True, key, 1) for key in range(keys)]
+
+    def add(process, is_write, key):
+        is_write &= latest[key] < 9  # a key has ten values
+        latest[key] += is_write
+        calls.append(Call(process, is_write, key, latest[key]))
+
+    for _ in range(random.randint(4, 8)):
+        add(random.randrange(3), random.random() < 0.5, random.randrange(keys))
+    process = calls[-1].process
+    cached = random.choice([calls[-1], *{call.key: call for call in calls if call.process == process}.values()])
+
+    add(3, False, cached.key)
+    for key in random.choices(range(keys), k=4):
+        add(3, True, key)
+    for key in random.choices([key for key in range(keys) if key != cached.key], k=random.randint(1, 2)):
+        add(process, False, key)
+    return [*calls, cached._replace(is_write=False)]
+
+
 def ring(random, size):
     """Return calls whose only cycle passes through every process and every key."""
     calls = []
@@ -176,12 +204,12 @@ class Disguise:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("part", range(4))
-def test_the_verdict_is_that_of_all_interleavings_and_its_core_is_a_proof(part):
+@pytest.mark.parametrize(("draw_calls", "part"), [*((lagging_calls, part) for part in range(4)), (caching_calls, 4)])
+def test_the_verdict_is_that_of_all_interleavings_and_its_core_is_a_proof(draw_calls, part):
     verdicts = Counter()
     for seed in range(100 * part, 100 * (part + 1)):
         random = Random(seed)
-        calls = lagging_calls(random)
+        calls = draw_calls(random)
         disguise = Disguise(random)
         operations = disguise.operations(calls)
         result = disguise.check(operations)

@@ -4,6 +4,7 @@ import json
 import random
 import re
 from collections import Counter, defaultdict
+from dataclasses import make_dataclass
 from types import ModuleType
 
 import pytest
@@ -12,8 +13,10 @@ from telegraft.model_checks.conformance.program_logs import log_audit
 from telegraft.model_checks.conformance.program_logs import model as log_model
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
+from telegraft.model_checks.conformance.program_logs.similar_classes import SimilarClasses
 from telegraft.model_checks.conformance.program_logs.tests.drawn_classes import (
     HOLDERS,
+    WRAPPERS,
     Model,
     Value,
     denotes,
@@ -157,6 +160,49 @@ def is_another(value, other):
     fields, others = ({plain(name) for name in each.kind.fields} for each in (value, other))
     is_same_sort = bool(value.kind.members) == bool(other.kind.members)
     return is_same_sort and value.slot == other.slot and value != other and not others < fields
+
+
+def drawn_shapes(draw):
+    """Return the keys of a collection in each of several states. Between two, it may gain a key, lose one, or both."""
+    changes = draw.choice([["keep"], ["keep", "gain"], ["keep", "lose"], ["keep", "replace"], ["gain", "lose"]])
+    shapes = [list(range(draw.randint(1, 4)))]
+    for new in range(4, draw.randint(6, 9)):
+        keys = list(shapes[-1])
+        change = draw.choice(changes)
+        if change == "replace" or (change == "lose" and len(keys) > 1):
+            keys.remove(draw.choice(keys))
+        if change in ("gain", "replace"):
+            keys.append(new)
+        shapes.append(draw.sample(keys, len(keys)))
+    return shapes
+
+
+@seeds(1200)
+def test_elements_of_a_collection_share_a_place_unless_it_has_one_shape_in_all_states(seeds):
+    """Two classes without fields each occur once, in any state or action, and anywhere in the collection."""
+    kinds = [make_dataclass(name, [], frozen=True) for name in ("Committed", "Aborted")]
+    seen = Counter()
+    for seed in seeds:
+        draw = random.Random(seed)
+        is_map = draw.random() < 0.5
+        shapes = [keys if is_map else range(len(keys)) for keys in drawn_shapes(draw)]
+        contents = [dict.fromkeys(keys, 9) for keys in shapes]
+        places = set()
+        for kind, content in zip(kinds, draw.sample(contents, 2), strict=True):
+            key = draw.choice(list(content))
+            content[key] = kind()
+            places.add(key)
+
+        held = [frozendict(content) if is_map else tuple(content.values()) for content in contents]
+        for wrapper in draw.choices(WRAPPERS, k=draw.randrange(2)):
+            held = list(map(wrapper.built, held))
+        states, actions = (held, []) if draw.random() < 0.7 else ([], [("Send", each) for each in held])
+
+        are_apart = len(places) == 2 and all(set(keys) == set(shapes[0]) for keys in shapes)
+        assert set(SimilarClasses(states, actions).names()) == (set() if are_apart else set(kinds)), (seed, held)
+        seen[is_map, are_apart] += 1
+    assert len(seen) == 4
+    assert min(seen.values()) >= 50, seen
 
 
 def chain_of(values):
