@@ -20,7 +20,7 @@ from telegraft.harness.systems.system import System
 REFERENCE = re.compile(r"""(?:\$\{?|process\.env\.|(?:environ\[|environ\.get\(|getenv\()\s*["'])([A-Za-z_]\w*)""")
 
 OF_MACHINE = frozenset(
-    ("PATH", "HOME", "USER", "LOGNAME", "HOSTNAME", "SHELL", "PWD", "OLDPWD", "TMPDIR", "VIRTUAL_ENV")
+    ("PATH", "HOME", "USER", "LOGNAME", "HOSTNAME", "SHELL", "PWD", "OLDPWD", "SHLVL", "_", "TMPDIR", "VIRTUAL_ENV")
 )
 """These differ wherever a run is replayed. The manual lists them."""
 

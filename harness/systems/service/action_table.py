@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 
 from pydantic import BaseModel, ConfigDict
 
@@ -13,9 +14,10 @@ from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.params.base import RESERVED_FAULT_NAMES
 from telegraft.harness.systems.service.value_types import Location, Words
 
-SHELLS = ("sh", "bash", "dash")
+SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 
-SCRIPT_OPTION = re.compile(r"-[a-z]*c[a-z]*")
+SCRIPT_OPTION = re.compile(r"-[A-Za-z]*c[A-Za-z]*")
+OPTION_WITH_VALUE = re.compile(r"[-+][A-Za-z]*[oO]")
 
 
 class Action(BaseModel):
@@ -54,10 +56,21 @@ def action_mistakes(actions: Mapping[str, Action]) -> Iterator[tuple[Location, s
 
 def with_nounset(words: list[str]) -> list[str]:
     """Make an unset variable an error in the script of ``sh -c``, where ``$NODEDIR/data`` would be the host's /data."""
-    for at, word in enumerate(words):
-        if SCRIPT_OPTION.fullmatch(word) and os.path.basename(words[0]) in SHELLS:
-            return [*words[:at], "-u", *words[at:]]
+    for at, word in enumerate(words):  # ``env`` or ``timeout`` may come first
+        if os.path.basename(word) in SHELLS and (options := _options_before_script(words[at + 1 :])) is not None:
+            place = at + 1 + options
+            return [*words[:place], "-u", *words[place:]]
     return words
+
+
+def _options_before_script(arguments: list[str]) -> int | None:
+    """Count a shell's arguments before ``-c``. Return None if it runs a file, which has options of its own."""
+    for at, (before, word) in enumerate(pairwise(["", *arguments])):
+        if SCRIPT_OPTION.fullmatch(word):
+            return at
+        if not word.startswith(("-", "+")) and not OPTION_WITH_VALUE.fullmatch(before):
+            break
+    return None
 
 
 def action_commands(actions: Mapping[str, Action]) -> dict[tuple[str, ...], list[str]]:

@@ -465,10 +465,16 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
 def _warnings(service: Description) -> Iterator[tuple[Location, str]]:
     if service.load and "model" in service.model_fields_set:
         yield ["model"], f"`load` replaces the workload of `model`, which is checked only with --model {service.model}"
-    for table, key in product(("environment", "files"), ("check", "digest", "protocol")):
-        entry = getattr(service, table).get(key, "")
+    owners: dict[tuple[str, ...], NodeKeys] = {(): service}
+    owners |= {("tier", name): tier for name, tier in service.tier.items()}
+    for owner, table, key in product(owners, ("environment", "files"), ("check", "digest", "protocol")):
+        entry = getattr(owners[owner], table).get(key, "")
         if entry and not getattr(service, key) and (key != "protocol" or names_file(entry)):
-            yield [table, key], f"`{key}` is an entry of [{table}]. If it is meant as a key, move it above that table"
+            advice = "If it is meant as a key, move it above the first table"
+            yield [*owner, table, key], f"`{key}` is an entry of [{'.'.join((*owner, table))}]. {advice}"
+    for name, operation in service.http.items():
+        if unknown := operation.template.unreplaced_in_headers():
+            yield ("http", name, "headers"), f"a header of `{name}` has {_some(unknown)}, which is sent as it is"
 
 
 def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:

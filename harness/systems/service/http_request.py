@@ -94,6 +94,10 @@ class RequestTemplate:
             used.update(name for name in _template(text).get_identifiers() if name in VARIABLES)
         return line.is_valid() and used == set(variables)
 
+    def unreplaced_in_headers(self) -> list[str]:
+        names = (name for text in self._headers.values() for name in _template(text).get_identifiers())
+        return [f"${name}" for name in names if name not in VARIABLES]
+
     def mistakes(self, f: str) -> Iterator[tuple[str, str]]:
         """Yield the key and the description of each mistake in the headers and the body of the operation ``f``."""
         names = [name.lower() for name in self._headers]

@@ -2,6 +2,7 @@
 
 The second path leads through a symbolic link, as in ``/tmp/telegraft-x/1/_/_/My_Projects/shop``. A shell's ``cd ..``
 does not follow links back, so each folder above that link stands for a real one, and has links to its entries.
+``$here/..`` needs none of those, because it is replaced as a whole.
 """
 
 from __future__ import annotations
@@ -9,10 +10,17 @@ from __future__ import annotations
 import re
 import shutil
 import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 SPECIAL = re.compile(r"[^\w@%+=:,./~-]")
+
+
+class LinkedPath(str):
+    """A path through a link. ``above(2)`` is the text for the real folder two levels up."""
+
+    above: Callable[[int], str]
 
 
 class PlainPaths:
@@ -30,7 +38,9 @@ class PlainPaths:
             return str(path)
 
         link = next((link for link, target in self.links.items() if target == folder), None) or self._link(folder)
-        return f"{link}/" if path == folder else str(link / path.relative_to(folder))  # find needs that slash
+        linked = LinkedPath(f"{link}/" if path == folder else link / path.relative_to(folder))  # find needs that slash
+        linked.above = lambda levels: self.of(path.parents[min(levels, len(path.parents)) - 1])
+        return linked
 
     def _link(self, target: Path) -> Path:
         if self.root is None:
@@ -52,5 +62,12 @@ class PlainPaths:
         return place
 
     def close(self) -> None:
-        if self.root is not None:
-            shutil.rmtree(self.root, ignore_errors=True)
+        """Remove the links. What a command has created beside them belongs in the real folder, so it goes there."""
+        if self.root is None:
+            return
+        with suppress(OSError):  # then the links stay, with whatever could not be moved
+            for place, real in self.stand_ins.items():
+                for entry in place.iterdir():
+                    if not entry.is_symlink() and entry not in self.stand_ins:
+                        entry.move(real / entry.name)
+            shutil.rmtree(self.root)

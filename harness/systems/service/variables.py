@@ -12,6 +12,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
+from telegraft.harness.systems.service.plain_paths import LinkedPath
+
 STEPS = "steps"
 
 NODE_VARIABLES = {
@@ -57,6 +59,8 @@ DOLLAR = "${}"
 
 _REFERENCE = re.compile(rf"\$(\w+)|\$\{{(\w+)\}}|{re.escape(DOLLAR)}(?=(\w+)|\{{(\w+)\}})")
 
+_WITH_PARENTS = re.compile(rf"(?:{_REFERENCE.pattern})(?P<parents>(?:/\.\.(?![\w.-]))*)")
+
 
 def substitute(text: str, values: Mapping[str, str]) -> str:
     """Replace the variables that have a value, and the escapes. The result must not be substituted again."""
@@ -64,9 +68,12 @@ def substitute(text: str, values: Mapping[str, str]) -> str:
     def replacement(match: re.Match[str]) -> str:
         if escaped := match[3] or match[4]:
             return "$" if escaped in NAMES or escaped in values else DOLLAR
-        return values.get(match[1] or match[2], match[0])
+        value = values.get(match[1] or match[2])
+        if isinstance(value, LinkedPath) and match["parents"]:
+            return value.above(match["parents"].count("/"))
+        return match[0] if value is None else value + match["parents"]
 
-    return _REFERENCE.sub(replacement, text)
+    return _WITH_PARENTS.sub(replacement, text)
 
 
 def node_variables(text: str) -> list[str]:

@@ -7,6 +7,7 @@ import pytest
 from telegraft.harness.faults.tests.support import system
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable
+from telegraft.harness.systems.service.action_table import with_nounset
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.impl.runtime.config import ConfigError
@@ -49,12 +50,17 @@ def test_a_missing_program_names_its_line(tmp_path):
     assert service.missing().endswith("line 5: `run`: no-such-program is not on PATH")
 
 
-@pytest.mark.parametrize("shell", ["sh -c", "/bin/bash --norc -o pipefail -ec"])
+@pytest.mark.parametrize("shell", ["sh -c", "/bin/bash --norc -o pipefail -ec", "timeout 9 env A=1 bash -Eec"])
 async def test_a_script_fails_on_an_unset_variable_and_may_have_any_of_its_own(shell, tmp_path):
     script = "for node_id in 1; do echo $node_id ${OPTIONAL:-}; done; echo $NODEDIR/data"
     service = adapter_for(file_with(tmp_path, f"[action.a]\nrun = \"{shell} '{script}'\""))()
     with pytest.raises(NotDone, match="NODEDIR"):
         await getattr(service, service.faults[0].run)(Site(1, tmp_path, {}, {}))
+
+
+@pytest.mark.parametrize("command", ["sh ctl.sh -compact", "bash -e ctl.sh -c conf", "python -c pass"])
+def test_the_arguments_of_a_script_or_another_program_stay_as_they_are(command):
+    assert with_nounset(command.split()) == command.split()
 
 
 def test_actions_are_default_faults_that_a_replay_needs(tmp_path):

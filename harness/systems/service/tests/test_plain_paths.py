@@ -88,6 +88,23 @@ async def test_removal_reaches_the_folder_of_the_node(service, folder):
     assert list((folder / "nodes").iterdir()) == []
 
 
+@pytest.mark.parametrize("parent", ["$here/..", "${NODE_DIR}/../../..", "$here/../../home*"])
+async def test_changes_above_the_folder_reach_the_real_one_at_once(service, folder, parent):
+    script = f"cd {parent} && rm beside && echo made > made && find . -maxdepth 1 -type f"
+    call = Call()
+    await service(check=["sh", "-c", script]).run_check(call, site_in(folder))
+    assert call.stdout.first_lines() == ["./made"]
+    assert {path.name for path in folder.parent.iterdir()} == {"made", folder.name}
+
+
+async def test_a_file_that_a_program_creates_above_the_link_is_kept(service, folder):
+    system = service(check=["sh", "-c", "cd $here && cd .. && mkdir shared && echo kept > shared/data"])
+    await system.run_check(Call(), site_in(folder))
+    system.plain_paths.close()
+    assert (folder.parent / "shared/data").read_text() == "kept\n"
+    assert not system.plain_paths.root.exists()
+
+
 def test_patterns_name_the_real_folder(service, folder):
     (pattern,) = scratch_patterns(service('scratch_files = ["$here/cache"]'), site_in(folder))
     assert pattern.startswith(f"{folder.parent}/My  Ann")
