@@ -23,8 +23,8 @@ LOG_NAME = re.compile(r"\.(jsonl|ndjson|log)(?![a-z])", re.IGNORECASE)
 OTHER_COMPRESSIONS = (".bz2", ".xz", ".zst", ".lz4", ".zip")
 """Only gzip is read."""
 
-PIECE_NUMBER = re.compile(r"\.(\d{1,9})(?=\.|$)")
-"""As in ``app.jsonl.2.gz`` or ``app.2.jsonl``. A higher one is older."""
+PIECE_NUMBER = re.compile(r"(?:\.|(?<=\.jsonl)-|(?<=\.ndjson)-|(?<=\.log)-)(\d{1,9})(?=\.|$)")
+"""As in ``app.jsonl.2.gz``, ``app.jsonl-2`` or ``app.2.jsonl``. A higher one is older."""
 
 DATED_PIECE = re.compile(r"(?P<log>.+\.(jsonl|ndjson|log))[-_.](?P<date>\d{4}-?\d\d-?\d\d[^.]*)(\.\w+)?")
 """As ``app.jsonl-20270104.gz`` or ``app.log.2027-01-04``."""
@@ -106,7 +106,7 @@ def _first_unchecked(entry: Path, checked: Collection[str], *, is_piece: bool) -
             if stat.S_ISDIR(mode) and not _belongs_to_a_tool(path.name):
                 visited.add(real_path)
                 pending += sorted(path.iterdir())
-            elif stat.S_ISREG(mode) and (is_piece or LOG_NAME.search(path.name)) and _may_have_steps(path):
+            elif stat.S_ISREG(mode) and (is_piece or LOG_NAME.search(path.name)) and _may_have_steps(path, is_piece):
                 return Unchecked(path)
         except FileNotFoundError:  # a link without a target
             continue
@@ -119,7 +119,7 @@ def _belongs_to_a_tool(folder: str) -> bool:
     return folder.startswith(".") or folder in ("__pycache__", "lost+found")
 
 
-def _may_have_steps(file: Path) -> bool:
+def _may_have_steps(file: Path, is_piece: bool) -> bool:
     """Return whether a file has a step near its start, or is compressed in a way that hides its lines."""
     if file.suffix.lower() in OTHER_COMPRESSIONS:
         return True
@@ -128,4 +128,6 @@ def _may_have_steps(file: Path) -> bool:
             start = content.read(INSPECTED_BYTES) + content.readline(MAX_LINE_BYTES)
     except HistoryError:
         return file.suffix != ".log"  # databases give that suffix to binary files
-    return any(map(is_step, start.decode("utf-8", "replace").split("\n")))
+    text = start.decode("utf-8", "replace")
+    is_binary = "\ufffd" in text or "\0" in text
+    return (is_piece and is_binary) or any(map(is_step, text.split("\n")))

@@ -35,8 +35,10 @@ def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
             if level in satisfied:
                 assert {other for other in NAMES if LEVELS[level].implies(LEVELS[other])} <= satisfied, where
             assert [example.anomaly for example in result.examples] == [*result.anomalies, *result.allowed_anomalies]
+            may_have_lost = name == "list-append" and later_reads_lack_an_append(history)
+            assert not (may_have_lost and result.verdict is Verdict.VALID), where
             if result.verdict is Verdict.UNKNOWN:
-                assert is_vacuous(history), where
+                assert is_vacuous(history) or may_have_lost, where
             elif result.verdict is Verdict.INVALID:
                 assert_is_cycle(result, history)
                 weakest = result.weakest_violated.replace("strict-", "strong-")
@@ -45,6 +47,17 @@ def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
             elif level.endswith("serializable"):
                 assert_is_serial(model, result.partitions[0].witness, history, level.removesuffix("serializable"))
     return seen
+
+
+def later_reads_lack_an_append(history) -> bool:
+    steps = [(op, *step) for op in history if op.outcome == "ok" for step in op.output]
+    for key in {key for _, _, key, _ in steps}:
+        appends = [(op, value) for op, f, name, value in steps if name == key and f == "append"]
+        reads = [(op, value or ()) for op, f, name, value in steps if name == key and f == "r"]
+        later = [value for op, value in reads if all(writer.ret < op.call for writer, _ in appends)]
+        if later and any(all(element not in value for value in later) for _, element in appends):
+            return True
+    return False
 
 
 def is_vacuous(history) -> bool:
