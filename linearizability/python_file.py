@@ -3,10 +3,11 @@
 import inspect
 import sys
 import traceback
+from contextlib import suppress
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
-from types import ModuleType
+from types import LazyImportType, ModuleType
 from typing import Any
 
 
@@ -53,6 +54,22 @@ class Neighbors:
     def find_spec(self, name: str, package_path: object, target: object = None) -> ModuleSpec | None:
         folders = [str(file.parent) for file in self._files if file.parent / f"{name}.py" not in self._files]
         return PathFinder.find_spec(name, folders) if package_path is None else None
+
+
+def resolve_lazy_imports(namespace: dict[str, Any]) -> None:
+    """Load what a module imports lazily. An import that fails stays lazy, since the module may never use it."""
+    for name, value in list(namespace.items()):
+        if type(value) is LazyImportType:
+            with suppress(Exception, SystemExit):
+                namespace[name] = value.resolve()
+
+    # ``lazy import package.module`` binds only the package, which loads the module at its first use.
+    package = sys.modules.get(str(namespace.get("__name__")))
+    prefix = f"{namespace.get('__name__')}."
+    for name in sorted(sys.lazy_modules) if "__path__" in namespace else ():
+        if name.startswith(prefix):
+            with suppress(Exception, SystemExit):
+                getattr(package, name.removeprefix(prefix).partition(".")[0])
 
 
 def subclasses_in(module: ModuleType, base: type) -> list[type[Any]]:

@@ -16,9 +16,10 @@ from contextlib import suppress
 from functools import _lru_cache_wrapper as CachedFunction
 from inspect import isfunction
 from operator import is_
-from types import FunctionType, LazyImportType, MemberDescriptorType, ModuleType, SimpleNamespace
+from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
 from typing import Any
 
+from linearizability.python_file import resolve_lazy_imports
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.system import System
 
@@ -53,7 +54,7 @@ class AdapterMemory:
         if isinstance(holder, frozendict):
             return [*holder, *holder.values()]
         if isinstance(holder, dict):
-            _resolve_lazy_imports(holder)
+            resolve_lazy_imports(holder)  # a module that is first used later would have no saved state
         if isinstance(holder, ModuleType):
             return [vars(holder)] if self._is_own(holder.__name__) else ()
         if isfunction(holder):  # a decorator may keep its cache in a closure
@@ -85,14 +86,6 @@ class AdapterMemory:
         for holder, content in self._saved:
             if not _is_unchanged(holder, content):
                 _put_back(holder, content)
-
-
-def _resolve_lazy_imports(namespace: dict[Any, Any]) -> None:
-    """A module that the adapter first uses later would otherwise have no saved state."""
-    for name, value in list(namespace.items()):
-        if isinstance(value, LazyImportType):
-            with suppress(Exception):  # it may be optional
-                namespace[name] = value.resolve()
 
 
 def _folder(namespace: dict[str, Any]) -> str | None:

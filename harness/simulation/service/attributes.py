@@ -7,12 +7,12 @@ import logging
 import sys
 from collections import deque
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from enum import Enum
 from random import Random
 from types import FunctionType, LazyImportType, ModuleType
 from typing import Any
 
+from linearizability.python_file import resolve_lazy_imports
 from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.simulation.service.diagnosis import abridged, is_users, without_addresses
 
@@ -126,14 +126,9 @@ def shared_values(machine: object) -> Values:
 
 def variables_of(namespace: object) -> dict[str, Any]:
     """Return the variables of a module or a class. Lazy imports are resolved, and left out if that fails."""
-    variables = {}
-    for name, value in list(vars(namespace).items()):
-        if not isinstance(value, LazyImportType):
-            variables[name] = value
-            continue
-        with suppress(Exception):  # the program may never use this name, and gets the error if it does
-            variables[name] = getattr(namespace, name)
-    return variables
+    if isinstance(namespace, ModuleType):
+        resolve_lazy_imports(vars(namespace))
+    return {name: value for name, value in vars(namespace).items() if type(value) is not LazyImportType}
 
 
 def _variables(namespace: object) -> Iterator[tuple[str, object]]:

@@ -161,6 +161,8 @@ LOSES = "def put(s, a):\n    if not a: s._replace(paid=1)\n    return s | a[1]\n
         ("__lazy_modules__ = ['lazy_steps']\nimport lazy_steps", "lazy_steps.put"),
         ("lazy import lazy_shop.rules.steps\nlazy import lazy_shop.other", "lazy_shop.rules.steps.put"),
         ("import lazy_front", "lazy_front.put"),
+        ("def put(s, a):\n    import lazy_steps\n    return lazy_steps.put(s, a)", "put"),
+        ("def put(s, a):\n    from lazy_shop.rules import steps\n    return steps.put(s, a)", "put"),
     ],
 )
 def test_lazy_import_hides_no_module_from_the_audit(imports, put):

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import ast
 import inspect
 import linecache
+import os
 import sys
 from contextlib import suppress
-from types import FunctionType, LazyImportType, ModuleType
+from importlib import import_module
+from importlib.machinery import PathFinder
+from itertools import chain
+from types import FunctionType, ModuleType
 from typing import Any
 
+from linearizability.python_file import resolve_lazy_imports
 from telegraft.model_checks.explorer.callbacks import FUNCTIONS
 from telegraft.model_checks.explorer.derived_functions import GROUP_FUNCTIONS, is_derived
 from telegraft.model_checks.explorer.named_tuples import is_users_package
@@ -33,34 +39,41 @@ def defining_namespaces(specification: Any) -> list[Namespace]:
 def model_namespaces(specification: Any) -> list[Namespace]:
     """Return the modules of a model's functions, and the user's modules that those import from, at any depth.
 
-    Their lazy imports are resolved on the way.
+    Their lazy imports, and those inside functions, are resolved on the way.
     """
     pending = defining_namespaces(specification)
     found: dict[int, Namespace] = {}
     for namespace in pending:  # grows while it is read
         if id(namespace) not in found:
             found[id(namespace)] = namespace
-            _resolve_lazy_imports(namespace)
-            origins = {_module_name(value) for value in list(namespace.values())} - {namespace.get("__name__")}
+            resolve_lazy_imports(namespace)
+            origins = {_module_name(value) for value in list(namespace.values())} | _imported_in_functions(namespace)
+            origins -= {namespace.get("__name__")}
             names = sorted(name for name in origins if name in sys.modules and is_users_package(name.partition(".")[0]))
             pending += [vars(sys.modules[name]) for name in names]
     return list(found.values())
 
 
-def _resolve_lazy_imports(namespace: Namespace) -> None:
-    """An import that fails stays lazy. The model may never use it, and otherwise gets the exception then."""
-    for name, value in list(namespace.items()):
-        if type(value) is LazyImportType:
-            with suppress(Exception, SystemExit):
-                namespace[name] = value.resolve()
+def _imported_in_functions(namespace: Namespace) -> set[str]:
+    """Return the modules that a module imports inside its functions, and load those that lie beside it."""
+    try:
+        tree = ast.parse(source_of(namespace))
+    except SyntaxError, ValueError:  # the file has changed since it was loaded
+        return set()
 
-    # ``lazy import package.module`` binds only the package, which loads the module at its first use.
-    package = sys.modules.get(namespace.get("__name__", ""))
-    prefix = f"{namespace.get('__name__')}."
-    for name in sorted(sys.lazy_modules) if "__path__" in namespace else ():
-        if name.startswith(prefix):
-            with suppress(Exception, SystemExit):
-                getattr(package, name.removeprefix(prefix).partition(".")[0])
+    names = set()
+    functions = (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef))
+    for node in chain.from_iterable(map(ast.walk, functions)):
+        if isinstance(node, ast.Import):
+            names |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+            names |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)}
+
+    for name in sorted(names):
+        if PathFinder.find_spec(name.partition(".")[0], [os.path.dirname(namespace["__file__"])]):
+            with suppress(Exception, SystemExit):  # it may be no module, or one that the model never needs
+                import_module(name)
+    return names
 
 
 def source_of(namespace: Namespace, file: str | None = None) -> str:
