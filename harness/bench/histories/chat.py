@@ -152,6 +152,7 @@ class _Chat(Subject):
         f, arguments = request
         command = command_of(f, arguments)
         reply = self._execute(command)
+        reply = self.service.visible_reply(command, reply)
         made = acknowledged_entry(command, reply)
         if made is not None and made.log != DIRECTORY:
             entry = entry_of(command, made.seq, made.message_id)

@@ -165,7 +165,7 @@ async def test_a_lost_table_is_invalid_if_set_up_refuses_to_replace_one(model, t
 async def test_data_that_set_up_deletes_is_not_lost_by_the_system(system, tmp_path, autojump_clock):
     mix = MIXES[system.model]
     run, verdict = await recovered(system, {"refuses": tuple(mix.weights)}, tmp_path)
-    assert verdict == ("unknown" if system.model == "set" else "valid")  # some of its keys have answered no read
+    assert verdict == "valid"
     word, reason = decide(run.findings(VALID), [])
     assert word == "unknown"
     assert "`set_up` may delete data" in reason
