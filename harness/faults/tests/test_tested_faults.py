@@ -207,7 +207,11 @@ async def test_one_early_kill_of_a_correct_node_is_tested(model, settings, tmp_p
 
 
 @pytest.mark.long
-async def test_a_node_that_serves_only_after_its_kill_is_unknown(tmp_path, autojump_clock):
+async def test_a_node_that_serves_only_after_its_kill_is_unknown(tmp_path, autojump_clock, monkeypatch):
+    async def in_this_thread(function, *arguments, **options):  # virtual time would pass during a thread's work
+        return function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", in_this_thread)
     record = await killed_at_once(tmp_path, "set", serves_from_s=FIRST_UPDATES_S + WARM_UP_S + 1)
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["kill"])
     assert record["reason"].startswith("requested faults tested nothing: kill")
