@@ -74,7 +74,7 @@ def _in_memory(parts: Iterable[bytes]) -> IO[bytes]:
 
 
 def batches[Text: (str, bytes)](file: IO[Text], newline: Text, source: str) -> Iterator[tuple[int, Text, int]]:
-    """Yield the rest of a file in batches of whole lines, each between its first line's number and its newlines' count.
+    """Yield the rest of a file in batches of whole lines, as (first line number, text, number of newlines).
 
     Raise ``HistoryError`` for a line that exceeds ``MAX_LINE_BYTES``.
     """

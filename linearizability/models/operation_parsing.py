@@ -43,7 +43,7 @@ SUCCESS_WORDS = frozenset(
 
 SUCCESS_STATUS = re.compile(r"20[0124](?: [A-Za-z ]+)?")
 
-SUCCESS_TEXT = re.compile(r"\+OK|\w+_ok|(?:INSERT \d+|UPDATE|DELETE) [1-9]\d*")
+SUCCESS_TEXT = re.compile(r"\+OK|(?!no)\w+_ok|(?:INSERT \d+|UPDATE|DELETE) [1-9]\d*")
 """Matches the replies of Redis, Maelstrom and SQL databases that mean success."""
 
 STATUS_FIELDS = frozenset(("status", "status_code", "statusCode", "code", "result"))
@@ -104,7 +104,8 @@ def _denies(reply: Mapping[Any, Any], sent: Any) -> bool:
     """Return whether a field may mean a rejection. What only repeats the request does not."""
     repeated = sent if isinstance(sent, MAP_TYPES) else {}
     for name, value in reply.items():
-        if equal(value, sent) or equal(value, repeated.get(name, ABSENT)):
+        may_be_echo = name == "value" or isinstance(value, MAP_TYPES)
+        if (may_be_echo and equal(value, sent)) or equal(value, repeated.get(name, ABSENT)):
             continue
         if value is False or (value and ERROR_FIELD.search(field_name(name))):
             return True

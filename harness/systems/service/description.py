@@ -465,20 +465,26 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
 def _warnings(service: Description) -> Iterator[tuple[Location, str]]:
     if service.load and "model" in service.model_fields_set:
         yield ["model"], f"`load` replaces the workload of `model`, which is checked only with --model {service.model}"
+
+
+def _silent_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
+    """Yield what would change the verdict without any error: a check that never runs, or a header that never varies."""
     owners: dict[tuple[str, ...], NodeKeys] = {(): service}
     owners |= {("tier", name): tier for name, tier in service.tier.items()}
     for owner, table, key in product(owners, ("environment", "files"), ("check", "digest", "protocol")):
         entry = getattr(owners[owner], table).get(key, "")
         if entry and not getattr(service, key) and (key != "protocol" or names_file(entry)):
-            advice = "If it is meant as a key, move it above the first table"
+            advice = "Move it above the first table if it is meant as a key, and otherwise rename it"
             yield [*owner, table, key], f"`{key}` is an entry of [{'.'.join((*owner, table))}]. {advice}"
     for name, operation in service.http.items():
         if unknown := operation.template.unreplaced_in_headers():
-            yield ("http", name, "headers"), f"a header of `{name}` has {_some(unknown)}, which is sent as it is"
+            message = f"a header of `{name}` has {_some(unknown)}, which is not replaced"
+            yield ("http", name, "headers"), f"{message}. Write {DOLLAR} for a dollar sign"
 
 
 def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what would not do what it seems to do. ``content`` still has the quotes of the commands."""
+    yield from _silent_mistakes(service)
     yield from _ignored_operators(content)
     yield from _command_mistakes(service, content, service.variables)
     for name, tier in service.tier.items():

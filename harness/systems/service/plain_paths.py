@@ -69,5 +69,12 @@ class PlainPaths:
             for place, real in self.stand_ins.items():
                 for entry in place.iterdir():
                     if not entry.is_symlink() and entry not in self.stand_ins:
-                        entry.move(real / entry.name)
+                        _move_without_replacing(entry, real / entry.name)
             shutil.rmtree(self.root)
+
+
+def _move_without_replacing(source: Path, target: Path) -> None:
+    """The command has not seen a real file that is newer than the links, so it cannot have meant to replace one."""
+    if target.exists(follow_symlinks=False):
+        raise FileExistsError(target)
+    source.move(target)

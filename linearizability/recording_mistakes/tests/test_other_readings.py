@@ -280,11 +280,19 @@ def test_a_status_acknowledges_an_update(name, update, query, wrong, reply):
         {"ok": 1, "writeErrors": [{"code": 11000}]},
         {"error_id": 7},
         "UPDATE 0",
+        "not_ok",
     ],
 )
 def test_a_reply_that_may_deny_the_update_is_refused(reply):
     with pytest.raises(HistoryError, match="which this model does not recognize"):
         check(find("register"), sequence((("write", 1), reply), (("read", None), None)))
+
+
+@pytest.mark.parametrize(("sent", "reply"), [(False, {"ok": False}), (409, {"status": 409}), ("a", {"error": "a"})])
+def test_a_denial_that_equals_the_written_value_is_no_echo(sent, reply):
+    with pytest.raises(HistoryError, match="which this model does not recognize"):
+        check(find("register"), sequence((("write", sent), reply)))
+    assert check(find("register"), sequence((("write", sent), {"value": sent}))).verdict == "valid"
 
 
 @pytest.mark.parametrize("reply", [200, {"succeeded": True}])

@@ -425,6 +425,7 @@ def test_subfolder_whose_logs_are_named_is_checked():
         ("app.jsonl.1.xz", "\0", 3),
         ("app.jsonl.1.br", "\x1b\0\x01", 3),
         ("app.jsonl-1", FILL * 2, 3),
+        ("app.jsonl.old", FILL * 2, 3),
         ("app.jsonl-20270104", FILL * 2, 3),
         ("app.jsonl.2027-01-04.xz", "\0", 3),
         ("app-2.log", FILL * 2, 1),

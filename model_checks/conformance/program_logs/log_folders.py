@@ -29,6 +29,8 @@ PIECE_NUMBER = re.compile(r"(?:\.|(?<=\.jsonl)-|(?<=\.ndjson)-|(?<=\.log)-)(\d{1
 DATED_PIECE = re.compile(r"(?P<log>.+\.(jsonl|ndjson|log))[-_.](?P<date>\d{4}-?\d\d-?\d\d[^.]*)(\.\w+)?")
 """As ``app.jsonl-20270104.gz`` or ``app.log.2027-01-04``."""
 
+OLD_SUFFIX = ".old"
+
 INSPECTED_BYTES = 1 << 16
 
 
@@ -81,13 +83,17 @@ def _age(file: Path) -> tuple[int, ...]:
     if dated := DATED_PIECE.fullmatch(file.name):
         return tuple(-int(digits) for digits in re.findall(r"\d+", dated["date"]))
     found = PIECE_NUMBER.search(file.name)
-    return (int(found[1]),) if found else ()
+    if found:
+        return (int(found[1]),)
+    return (1,) if file.suffix == OLD_SUFFIX else ()
 
 
 def _newest_piece(file: Path) -> Path:
     """Return ``app.jsonl`` for ``app.jsonl.2.gz``."""
     if dated := DATED_PIECE.fullmatch(file.name):
         return file.parent / dated["log"]
+    if file.suffix == OLD_SUFFIX:
+        return _newest_piece(file.with_suffix(""))
     name = PIECE_NUMBER.sub("", file.name, count=1)
     has_further_suffix = name != file.name and not name.endswith((".jsonl", ".ndjson", ".log"))
     return file.parent / (name.rpartition(".")[0] if has_further_suffix and name.count(".") > 1 else name)

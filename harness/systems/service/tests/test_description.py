@@ -238,20 +238,22 @@ def test_variable_or_file_may_have_the_name_of_a_key(adapter, table, name):
 
 
 @pytest.mark.parametrize("table", ["environment", "tier.db.environment"])
-def test_check_among_the_variables_gets_a_warning(adapter, table):
-    (warning,) = adapter(f'command = "server"{REST}\n[tier.db]\ncommand = "db"\n[{table}]\ncheck = "true"').warnings
-    assert f"line 7: `check` is an entry of [{table}]" in warning
+def test_check_among_the_variables_is_refused(adapter, table):
+    with pytest.raises(SystemUnusable, match=rf"line 7: `check` is an entry of \[{table}\]"):
+        adapter(f'command = "server"{REST}\n[tier.db]\ncommand = "db"\n[{table}]\ncheck = "true"')
 
 
-def test_unknown_variable_in_a_header_gets_a_warning(adapter):
+def test_unknown_variable_in_a_header_is_refused(adapter):
     http = """
     [http]
     add = { request = "PUT /$key/$value", headers = { Idempotency-Key = "$uuid" } }
     read.request = "GET /$key"
     healthy.request = "GET /"
     """
-    (warning,) = adapter(f'command = "server"\nport = 80\nmodel = "set"{http}').warnings
-    assert "a header of `add` has `$uuid`, which is sent as it is" in warning
+    text = f'command = "server"\nport = 80\nmodel = "set"{http}'
+    with pytest.raises(SystemUnusable, match=r"a header of `add` has `\$uuid`, which is not replaced"):
+        adapter(text)
+    assert adapter(text.replace("$uuid", "${}uuid")).warnings == ()
 
 
 @pytest.mark.parametrize("line", ['volumes = ["/$ID"]', 'scratch_files = ["/$ID/*"]', 'files."/$ID" = "$HOME"'])

@@ -92,8 +92,8 @@ def test_a_mistake_names_its_line(tmp_path, line, message):
         described(tmp_path, f"{FILE}write.{line}")
 
 
-def test_other_dollar_signs_and_any_header_are_sent_as_they_are(tmp_path):
-    lines = "write.headers = { Idempotency-Key = 'pa$word' }\nwrite.body = { query = 'set(n: $n)', n = '$value' }"
+def test_dollar_signs_in_a_body_and_escaped_ones_in_a_header_are_sent(tmp_path):
+    lines = "write.headers = { Idempotency-Key = 'pa${}word' }\nwrite.body = { query = 'set(n: $n)', n = '$value' }"
     service, _ = described(tmp_path, FILE + lines)
     request = service.http["write"].template.fill({"key": "k", "value": 7})
     assert request.headers["Idempotency-Key"] == "pa$word"

@@ -5,6 +5,7 @@ import stat
 import subprocess
 import tempfile
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -103,6 +104,16 @@ async def test_a_file_that_a_program_creates_above_the_link_is_kept(service, fol
     system.plain_paths.close()
     assert (folder.parent / "shared/data").read_text() == "kept\n"
     assert not system.plain_paths.root.exists()
+
+
+def test_a_file_above_the_link_never_replaces_a_real_one(folder, tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    paths = PlainPaths()
+    made = Path(paths.of(folder)).parent / "log"
+    made.write_text("new")
+    (folder.parent / "log").write_text("real")
+    paths.close()
+    assert (made.read_text(), (folder.parent / "log").read_text()) == ("new", "real")
 
 
 def test_patterns_name_the_real_folder(service, folder):
