@@ -82,6 +82,8 @@ class Confirmation:
         self._wake = Wakeup()
 
         raft.on_broadcast[OUTCOMES_KIND] = self._receive
+        # Before the entries count as applied, or the node could report no backlog as it stops, and be given a vote.
+        raft.on_applied.append(lambda _entries, _responses: self._stop_if_beyond_repair())
         raft.clock.on_check += [self._update_dispute, self._hash_if_due, self._share_if_stuck]
 
     # --- for requests ------------------------------------------------------------------------------------------------
@@ -134,18 +136,24 @@ class Confirmation:
 
     def check(self) -> None:
         """Act on a change of the state or of the leader. Raises ``ReplayMismatch``, which stops the node."""
+        self._stop_if_beyond_repair()
         if self._replica.mismatch:
             self._leave_service(self._replica.mismatch)
         elif self._replica.unconfirmed or self._hashes.unconfirmed:
             self._wake.notify()
 
-    def _leave_service(self, mismatch: Mismatch) -> None:
+    def _stop_if_beyond_repair(self) -> None:
+        mismatch = self._replica.mismatch
+        if mismatch is None:
+            return
+
         configuration = self._core.configuration
         others = all_voters(configuration) - {self._core.node_id}
         can_be_rebuilt = len(others) > 1 and has_quorum(configuration, others)
         if not can_be_rebuilt or (mismatch.is_of_result and not self._core.is_voter):
             raise mismatch.error()
 
+    def _leave_service(self, mismatch: Mismatch) -> None:
         if mismatch != self._logged_mismatch:
             self._logged_mismatch = mismatch
             log.error("a result or a state differs from the majority's", detail=mismatch.problem, do=mismatch.advice)

@@ -107,9 +107,11 @@ async def test_nothing_is_served_while_two_voters_disagree_and_the_third_is_down
 async def test_joining_node_with_other_results_stops(tmp_path):
     address = f"127.0.0.1:{free_port()}"
     joining = alone(tmp_path / "2", Stricter(), node_id=2, peers={2: address}, bootstrap=False, join=True)
+    catch_ups = []
 
     async def join():
-        async with joining:
+        async with joining as two:
+            catch_ups.append(two._member.raft.driver.catch_up)
             await one.add_member(2, address)
             await trio.sleep(PATIENCE_S)
 
@@ -117,6 +119,7 @@ async def test_joining_node_with_other_results_stops(tmp_path):
         await retried(one.execute, "marmalade", request_id="a")
         with pytest.raises(ReplayMismatch, match="command 'marmalade'"):
             await join()
+        assert catch_ups[0].backlog, "a last response without a backlog would get the stopped node a vote"
         assert await retried(one.query) == ["marmalade"]
 
 
