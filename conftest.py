@@ -19,8 +19,6 @@ ignored, and children inherit that, so a command under test would never see a te
 ignored ones, are reset by exec.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -13,8 +13,6 @@ Only the server under test is contacted: proxy variables are removed, redirects 
 are excluded, because a node would connect to the generated addresses.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@ shuffles each group, so short runs cover all checks over time. Fresh seeds never
 A check that is still running at the end of the budget is stopped and has no verdict; the reports name it.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shlex

@@ -4,8 +4,6 @@ Any product change can alter the run of a seed. A test therefore names a known g
 falls back to others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Minimal HTTP/1.1 for the load generator and the clients that test the chat. It also encodes all other requests."""
 
-from __future__ import annotations
-
 import re
 
 _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)

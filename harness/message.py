@@ -7,8 +7,6 @@ marks is split only at its first line break.
 A message is a ``Reason`` of the checker with one more part, ``brief``, so the checker's functions extend the others.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 from linearizability import _reasons as reasons

@@ -13,8 +13,6 @@
 ``Run`` in ``run/phases.py`` implements steps 4 to 7. Its subclasses supply what depends on the system under test.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 ``random.Random`` hashes a string seed with SHA-512, so the generators do not depend on ``PYTHONHASHSEED``.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from typing import TypeVar

@@ -6,8 +6,6 @@ The usual command lines of a node, its state-machine process and ``check`` are m
 would take much of their startup time. ``telegraft.impl.cli.app`` handles all others, including invalid ones.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib import import_module

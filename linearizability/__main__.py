@@ -1,7 +1,5 @@
 """The entry points of the ``check`` command that need only the standard library; see ``command``."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ A reason passes through hooks that take and return strings, such as ``Model.expl
 about which nothing is known. Editing a ``Reason`` with the operators of ``str`` gives such a string.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Registers ``telegraft check`` with typer. The options and the logic are in ``command``."""
 
-from __future__ import annotations
-
 from inspect import Parameter, Signature
 from pathlib import Path
 from typing import Annotated, Any

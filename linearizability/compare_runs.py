@@ -15,8 +15,6 @@ The known causes of a disagreement with Maelstrom (model-labelled):
     invalid    unknown  No final read was answered. Maelstrom counts as lost what an earlier, maybe stale, read lacked.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

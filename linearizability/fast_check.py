@@ -6,8 +6,6 @@ verifies its own assumptions, and returns None if one fails or it cannot decide;
 its ``FastResult`` is final. The tests compare every fast check with the search and with brute force.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol, TypeAlias

@@ -14,8 +14,6 @@ Outcome and output are independent. An acknowledged operation whose reply was no
 ``UNKNOWN``. One that may not have happened, but whose reply would be known, is unknown with that output.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import Counter

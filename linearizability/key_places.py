@@ -18,8 +18,6 @@ The recorded operations keep their keys, because users' models read them there. 
 command move the keys while it reads, which spares a copy of every operation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import fields
 from typing import Any

@@ -1,7 +1,5 @@
 """Imports models and formats when they are looked up, so that a check loads only what it uses."""
 
-from __future__ import annotations
-
 from collections import UserDict
 from importlib import import_module
 from typing import Any, Generic, TypeVar

@@ -10,8 +10,6 @@ second cap limits the growth of the process in bytes. Memory is sampled more oft
 recent rate, at most a quarter of it is used between two samples.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

@@ -1,7 +1,5 @@
 """Wraps models: forwards their methods, makes their states hashable, and validates inherited fast checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -9,8 +9,6 @@ A violation fails the test. The test also fails if the check is undecided or no 
 such a test proves nothing. Calls still in progress may or may not have happened, so a test should join its threads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from typing import Any, TypeVar
 

@@ -15,8 +15,6 @@ returned or awaited value. An exception makes the outcome unknown, unless ``rais
 and sets are copied, since they may change later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys

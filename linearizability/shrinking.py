@@ -8,8 +8,6 @@ caller that runs them in parallel. ``least`` finds a threshold, such as the leng
 the predicate is not monotone. Neither reads a clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Generic, NamedTuple, TypeVar

@@ -8,8 +8,6 @@ on the state of one partition.
 ``reply_version`` and ``state_version`` are promises about one ``step``. They are invalidated even if a user wrote them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from inspect import isroutine
 from typing import Any, TypeVar

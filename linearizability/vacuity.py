@@ -12,8 +12,6 @@ A *read* is any call whose reply depends on the state (``Model.observes``), such
 guarantees mean nothing without updates and reads, whether or not any were tried. Their models also call ``require``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A history is invalid if one partition is, and valid only if all are.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The options ``--junit`` and ``--markdown`` of ``telegraft model``, ``telegraft harness`` and ``telegraft verify``."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loads a user's model from a Python file."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from types import ModuleType

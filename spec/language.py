@@ -14,8 +14,6 @@ hashable, compare by value, and have the same ``repr`` in every process. NamedTu
 their fields are, so classes that meet in a set or a comparison need a field that distinguishes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import wraps
 from typing import Any, NamedTuple, TypeAlias

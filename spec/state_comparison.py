@@ -8,8 +8,6 @@ learner. Quorums overlap, so no two members see different agreed digests. As lon
 same way, the agreed digest is that of the state which the log defines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from typing import Final, Literal, TypeAlias
 

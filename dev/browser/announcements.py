@@ -4,8 +4,6 @@ A page shows only the newest of the messages that arrive together. So each notif
 a message that notifies, and the newest such message of each chat must not go unnoticed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

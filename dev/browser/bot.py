@@ -1,7 +1,5 @@
 """The bot of a seed, which writes through the Python client and webhooks, and reads the chats' raw logs."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The actors record each write as they make it. The cluster's raw log supplies onl
 writes of different actors. Nothing here uses the implementation's timeline or counts.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
 

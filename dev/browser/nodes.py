@@ -1,7 +1,5 @@
 """Three real nodes, controlled from the thread that drives the browser."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from pathlib import Path

@@ -5,8 +5,6 @@ not seen, and no unread message after the newest one that was. It must not wait 
 In a direct chat, it must pass every message once the end has been seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 import msgspec

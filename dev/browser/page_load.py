@@ -5,8 +5,6 @@ Run it with ``python -m telegraft.dev.browser.page_load``.
 It exits with 1 if a median misses its target. It needs Chromium and Playwright, as ``make test-browser`` does.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

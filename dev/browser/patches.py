@@ -1,7 +1,5 @@
 """Changes that the seeded test makes to the web UI's scripts: turning off their polls, and injecting bugs."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.impl.ui.web.static_files import assets

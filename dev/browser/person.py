@@ -1,7 +1,5 @@
 """A person of a seed, who acts through the web UI."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

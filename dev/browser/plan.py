@@ -1,7 +1,5 @@
 """Draws the actions of a seed. They come in rounds, and the pages are checked after each."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs seeds, one after the other, on one cluster and in two browser windows. Each seed has chats of its own."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator

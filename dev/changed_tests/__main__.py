@@ -1,7 +1,5 @@
 """Selects the tests that a change can reach, says which they are, and runs pytest on them."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Asks git which files a contributor has changed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from dataclasses import dataclass

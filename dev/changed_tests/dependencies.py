@@ -8,8 +8,6 @@ module in that package, and data in a ``tests`` folder reaches the tests in that
 reaches the tests that name it or a folder above it.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections import defaultdict

@@ -3,8 +3,6 @@
 ``make generate`` rewrites the lines of the unreleased version.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -14,8 +14,6 @@ exactly once.
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import threading

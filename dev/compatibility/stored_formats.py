@@ -4,8 +4,6 @@ The description is derived from the code: the fields of stored records, binary l
 version numbers. ``make generate`` records it, until ``docs/reference/compatibility.md`` lists the format as released.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

@@ -5,8 +5,6 @@ A sample is noisy: 80% of 60 mutants means 80 ± 5%. Editing a function can chan
 Exit codes: 0 all mutants were tested, 1 a folder's kill rate is below the floor, 2 usage error, 3 out of time.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import math

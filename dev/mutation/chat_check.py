@@ -4,8 +4,6 @@ Only the verdict ``invalid`` kills a mutant. One that makes the check crash or h
 not pass either. Mutants of ``is_short`` always survive, because the check does not schedule queries.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys

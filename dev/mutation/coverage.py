@@ -8,8 +8,6 @@ The result is cached under a digest of the test file, and stays valid until that
 changes.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import json

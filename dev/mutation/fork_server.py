@@ -9,8 +9,6 @@ coverage marks (see ``telegraft.dev.mutation.coverage``). Limits use CPU time, w
 load; the wall clock only stops a fork that blocks forever.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

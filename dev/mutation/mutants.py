@@ -11,8 +11,6 @@ A mutant's id is a digest of its file's path, its function's name and its text, 
 file, but not a rename.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import re

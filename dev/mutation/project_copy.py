@@ -3,8 +3,6 @@
 The copy's import root comes first in ``PYTHONPATH``, so child processes of the tests import the mutant too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -7,8 +7,6 @@ cannot change behavior are listed in ``equivalent.txt`` and never sampled.
 A mutant is killed if a test fails or hangs. Each worker has its own copy of the project.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 import tempfile

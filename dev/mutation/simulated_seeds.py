@@ -3,8 +3,6 @@
 Mutation testing runs this in a copy of the project. It ends at the first failure, or when standard input closes.
 """
 
-from __future__ import annotations
-
 import gc
 import resource
 import sys

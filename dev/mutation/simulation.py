@@ -5,8 +5,6 @@ is killed if one of those seeds fails. A seed that does not execute the mutant w
 so it is left out.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import sys

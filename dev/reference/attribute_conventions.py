@@ -1,7 +1,5 @@
 """A griffe extension for the ways in which this project declares attributes."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table of a node's options, from the fields of ``NodeConfig`` and their docstrings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

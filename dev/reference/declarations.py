@@ -3,8 +3,6 @@
 Introspection would miss the docstrings of attributes, and prints types differently in each version of Python.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import textwrap

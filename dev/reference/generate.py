@@ -3,8 +3,6 @@
 Each page begins with an introduction that is edited by hand. Everything after ``MARKER`` is replaced.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Writes Markdown, and converts the reStructuredText of docstrings to it."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable, Sequence

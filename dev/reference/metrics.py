@@ -1,7 +1,5 @@
 """The tables of metrics, from a scrape of the leader of a simulated cluster."""
 
-from __future__ import annotations
-
 import tempfile
 from collections import defaultdict
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Whatever these pages show is public, so they have only what a user must name, call, implement or read.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum

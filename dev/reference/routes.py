@@ -1,7 +1,5 @@
 """The reference of the HTTP API, from its OpenAPI description."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The tables of the TOML file that describes a system, from the fields of ``Description`` and their docstrings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The tables of a run's verdict.json, from the fields of ``Result`` and the definitions of its remarks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, get_args, get_origin
 

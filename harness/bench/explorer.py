@@ -10,8 +10,6 @@ removes those variables and adds a state constraint, and changes nothing else. T
 here.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -8,8 +8,6 @@ times are measured from the kill:
   after the kill counts. This is the outage that users see; it includes finding the leader and the term's first commit.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Collection, Iterator

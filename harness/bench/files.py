@@ -4,8 +4,6 @@ Each round measures another user alone and then beside the uploads, and stores i
 cover all sizes of the state, with the snapshots and comparisons that the uploads cause.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 import time

@@ -4,8 +4,6 @@ Measurements that are compared are interleaved: each round runs every case once,
 slowdown of the machine then affects all cases alike.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 import os

@@ -1,7 +1,5 @@
 """The two-phase commit of ``user_model``, defined only by groups, which let the explorer cache its steps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

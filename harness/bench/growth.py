@@ -4,8 +4,6 @@ CPU time is counted from the start of each fill until the nodes are idle again, 
 thus includes snapshots and indexing for search, however rare or late, but not the measurements between the fills.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

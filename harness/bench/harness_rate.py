@@ -3,8 +3,6 @@
 A run is measured from outside, by the growth of its history, so that every release is measured in the same way.
 """
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """Measures the processes of a cluster under load, waits for their background work, and suspends them."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -4,8 +4,6 @@ Each client is compared with httpx2's client of the same kind, which sends the s
 checks only the status. The time is that of all threads of this process; the node has its own.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from functools import partial

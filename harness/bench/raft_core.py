@@ -6,8 +6,6 @@ counts as committed when the leader hands it out to be applied. Ticks are delive
 heartbeats are part of the cost. Every run uses new cores.
 """
 
-from __future__ import annotations
-
 import gc
 import statistics
 import time

@@ -10,8 +10,6 @@ A third variant also keeps the content in memory, as an open log must; on a VM, 
 database. All files are in the page cache, so these figures measure the work, not the disk.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import statistics

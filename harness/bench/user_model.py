@@ -3,8 +3,6 @@
 It has the states of Gray and Lamport's TwoPhase specification: 50,816 with six participants.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import NamedTuple

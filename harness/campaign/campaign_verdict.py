@@ -4,8 +4,6 @@ A failure makes a campaign ``invalid``. It is ``valid`` only if every seed has a
 in seed order, so its summary does not depend on how many processes or machines ran them.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The options, progress display and output that the commands for simulated and real campaigns share."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

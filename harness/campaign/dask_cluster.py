@@ -7,8 +7,6 @@ the client's at the start, and again by every task, which covers workers that jo
 Dask is used because it is much smaller than Ray, and reruns a dead worker's tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import pickle

@@ -7,8 +7,6 @@ forks the child that runs the plan. When the socket closes, even because the cal
 child and cleans up.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import os

@@ -1,7 +1,5 @@
 """Renders the report of a campaign: its verdict, counterexample, failures by property, coverage and faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from linearizability.report import sections

@@ -8,8 +8,6 @@ Candidates run in parallel but are accepted in order, so the result of determini
 of jobs nor their speed, unless the time runs out.
 """
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Identifies the software that determines the bytes of a simulated run, for replays and for Dask workers."""
 
-from __future__ import annotations
-
 import platform
 import sqlite3
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Each node is the real program with a real config file, on a disk that the harnes
 injected bug (``telegraft.harness.chat.node_main``).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

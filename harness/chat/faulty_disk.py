@@ -8,8 +8,6 @@ This covers the log and the snapshots. SQLite writes the state machine's databas
 (``FaultyConnection``).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

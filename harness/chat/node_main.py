@@ -5,8 +5,6 @@ segments make a full disk take effect within seconds. For ``telegraft.harness.ch
 applies.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Adds to the report of any run on Telegraft's own nodes, which can record traces."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import PurePosixPath
 

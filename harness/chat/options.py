@@ -1,7 +1,5 @@
 """Checks the options of ``telegraft harness run`` that concern Telegraft's own nodes. Raises ``BadParameter``."""
 
-from __future__ import annotations
-
 import typer
 
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS

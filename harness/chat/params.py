@@ -1,7 +1,5 @@
 """The parameters of runs on Telegraft's own nodes, which replicate the chat or a user's state machine."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

@@ -7,8 +7,6 @@ A run that kills nodes also kills the state machines' processes while their node
 every few seconds and at the end, which detects nondeterminism even if no client notices it.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import AsyncIterator, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Reads the claim secrets of a new cluster that requires logins, and opens its registration."""
 
-from __future__ import annotations
-
 import secrets
 import ssl
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Nodes repair a diverged state by themselves, which would hide the bug that caused it. So their logs are searched too.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from collections.abc import Collection, Iterator, Mapping

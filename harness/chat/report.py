@@ -4,8 +4,6 @@ Ids have eighteen digits and mean nothing to a reader, so users and chats appear
 If two chats share a name, or the reply with an id was lost, the last digits of the id are shown.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

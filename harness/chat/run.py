@@ -6,8 +6,6 @@ The oracle checks the history, ``telegraft.harness.chat.replay`` every request, 
 token for every request from its start.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, asynccontextmanager, suppress

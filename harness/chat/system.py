@@ -5,8 +5,6 @@ per key and one message per value: a register is the newest message of its chat,
 ``--system``, the chat's own workload and oracle are used (``telegraft.harness.chat.run``).
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Defines ``Check``: the moments at which a check may observe a run, and what it knows about that run."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field

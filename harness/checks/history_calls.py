@@ -1,7 +1,5 @@
 """Reads the calls of a generic workload from its history, and quotes them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path

@@ -21,8 +21,6 @@ Traffic that may hold requests, and that cannot be copied, leaves the run unknow
 goes to a tier or to a port with another protocol, are no subject of this family, and are only named as not checked.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 import re

@@ -6,8 +6,6 @@ Every start loads all of these modules, so a command imports what does its work 
 Exit codes: 0 valid, 1 invalid, 2 usage error, 3 unknown, 130 interrupted.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import typer

@@ -1,7 +1,5 @@
 """``telegraft harness day``: runs the scripted day of ``harness/chat/day``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """``telegraft demo``: a run of the chat with default options, whose nodes people can try afterwards."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from pathlib import Path

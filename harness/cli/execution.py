@@ -1,7 +1,5 @@
 """Executes one real run for ``demo``, ``run``, ``replay`` or ``day``, and prints its progress and verdict."""
 
-from __future__ import annotations
-
 import sys
 import time
 from functools import partial

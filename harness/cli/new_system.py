@@ -1,7 +1,5 @@
 """``telegraft harness new-system``: writes the template of a system file or of an adapter."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The options that several commands share, with their defaults and validation."""
 
-from __future__ import annotations
-
 import difflib
 import random
 from collections.abc import Mapping

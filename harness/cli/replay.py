@@ -1,7 +1,5 @@
 """``telegraft harness replay``: repeats a saved run, real or simulated."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 

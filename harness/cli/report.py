@@ -1,7 +1,5 @@
 """``telegraft harness report``: writes the HTML report of a saved run or campaign again."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated

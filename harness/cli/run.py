@@ -1,7 +1,5 @@
 """``telegraft harness run``: turns the options into parameters, and starts one real run or a campaign."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal

@@ -1,7 +1,5 @@
 """``telegraft harness shrink``: minimizes the faults of a failed run, real or simulated."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """``telegraft harness simulate``: starts a campaign of simulated runs."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import redirect_stdout
 from pathlib import Path

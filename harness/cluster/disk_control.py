@@ -6,8 +6,6 @@ tracer applies them to its syncs (``telegraft.harness.cluster.tracer.tracer_main
 ``telegraft.harness.chat.faulty_disk``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Defines the interface between faults and a cluster, so that faults do not depend on how nodes are supervised."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Protocol

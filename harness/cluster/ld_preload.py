@@ -5,8 +5,6 @@ shifts their clocks. ``bypassed_by`` detects programs that neither reaches, so t
 effect.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -3,8 +3,6 @@
 The lines of source code and the stack frames around an error are dropped, since their names often mention errors too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

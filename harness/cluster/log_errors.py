@@ -4,8 +4,6 @@ In this order, it is the last exception or panic, a final report such as that of
 mentions an error, or the last line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

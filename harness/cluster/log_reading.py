@@ -3,8 +3,6 @@
 An offset counts all bytes that were ever written to the log. After a cut, it is no position in the file.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable, Iterator

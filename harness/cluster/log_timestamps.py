@@ -5,8 +5,6 @@ written no later than the first entry whose length is beyond the line's start. A
 omitted (``telegraft.harness.cluster.log_reading``).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Mapping
 from contextlib import suppress

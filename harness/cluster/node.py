@@ -9,8 +9,6 @@ A node may have several commands. All are killed together, but only the first, t
 every process that the command has started. Output goes to one log file, so a busy harness never blocks the writer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import os

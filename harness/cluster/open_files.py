@@ -1,7 +1,5 @@
 """Lists the files that processes have open or mapped, from /proc (Linux). A process that cannot be read is left out."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Starts one command of a node, and signals it together with all processes that it has started."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -4,8 +4,6 @@ Many programs exit when they lose their database, and rely on a supervisor. Whil
 number of times. Afterward, the run's check ``crash_loops`` sets a limit, beyond which an exit is an ordinary crash.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A node that dies between an effect and its line leaves a *gap*. Had it lived, it
 the gap reaches from the last moment at which the node surely ran to the SIGKILL that ends each of its starts.
 """
 
-from __future__ import annotations
-
 import os
 import zlib
 from collections.abc import Callable, Iterator, Mapping

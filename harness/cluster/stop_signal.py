@@ -1,7 +1,5 @@
 """Reads the ``StopSignal`` of an image."""
 
-from __future__ import annotations
-
 import signal
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The nodes that clients reach come first, and form the tier ``FRONT``. With two o
 nodes 1 to 5 are called node 1, node 2, db, worker1 and worker2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

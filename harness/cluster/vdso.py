@@ -7,8 +7,6 @@ headers, which no running program needs. Only x86-64 has wrappers.
 Other programs are left to the preloaded library, because it also translates their absolute deadlines.
 """
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os

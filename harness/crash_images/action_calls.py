@@ -5,8 +5,6 @@ next update can hide what an action has left undone. During every other round, t
 are taken while the node saves its state, and afterwards.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

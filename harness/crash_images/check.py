@@ -1,7 +1,5 @@
 """Runs the families ``crash-images`` and ``start-errors``: has tracers take images, and starts the nodes on them."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

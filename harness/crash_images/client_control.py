@@ -4,8 +4,6 @@ A client may keep ids in files, for example. So if a node fails only for keys th
 crash, the run is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 

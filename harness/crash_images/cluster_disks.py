@@ -3,8 +3,6 @@
 ``telegraft.harness.cluster.tracer.places`` defines the terms.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds out what a node does on the files in its directory, and whether a failure lasts and recurs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import count

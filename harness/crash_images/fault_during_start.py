@@ -4,8 +4,6 @@ The tracer watches until the reads have been answered, since a store may open it
 Such a start may exit, hang or refuse, so its symptoms prove nothing. Only its answers and its files count.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Collection
 from functools import partial

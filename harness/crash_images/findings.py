@@ -1,7 +1,5 @@
 """Describes a bug that crash images have shown, and saves one image of it in the run folder."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Sequence

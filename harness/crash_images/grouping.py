@@ -5,8 +5,6 @@ While one thread is between two dangerous calls, the images of all other threads
 lead meanwhile.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, get_args

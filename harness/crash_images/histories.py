@@ -4,8 +4,6 @@ The calls that were in flight at that moment stay pending. Their later outcomes 
 had, and without them the image could hold a value that nobody wrote.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import defaultdict

@@ -9,8 +9,6 @@ restart stands for its place. Whether a cut fails also depends on the other memb
 between further restarts, and cuts in which a member is down: no acknowledged update then has a copy to spare.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -8,8 +8,6 @@ does not keep the search from the remaining places. Members that disagree need o
 search that may end early repeats their trial at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 

@@ -7,8 +7,6 @@ The run is unknown if no call could be failed, or if the time ends first. It is 
 another start after a faulty one, unless ``restart`` is set.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest

@@ -7,8 +7,6 @@ node cannot use a copy.
 ``telegraft.harness.cluster.tracer.places`` defines the terms, and ``search`` chooses what to try.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from copy import copy
 from typing import Any, NamedTuple

@@ -9,8 +9,6 @@ A member of a cluster may instead wait for ever. ``telegraft.harness.crash_image
 those first.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Iterator

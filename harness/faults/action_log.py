@@ -1,7 +1,5 @@
 """Records what the actions of a run have done, for the rules of its verdict."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ before the first fault, and after each action with ``while_down``. The schedule 
 It also stops for an action with ``while_down``. Those go through the members too, between the other faults.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from itertools import cycle

@@ -1,7 +1,5 @@
 """Tells from their traffic when restarted nodes are at work again, since only the front tier has a health check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 import trio

@@ -5,8 +5,6 @@ A member that forwards requests serves without the data, so their digests must t
 Without one, ``ActionLog.without_copy`` confines the loss of files to a minority.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Protocol
 

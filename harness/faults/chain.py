@@ -12,8 +12,6 @@ No step loses unsynced writes. A correct system may be unavailable, and a restar
 peers, if it starts once they are back. Each step is a fault of an ordinary family. The schedule stops meanwhile.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Iterator

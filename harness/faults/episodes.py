@@ -8,8 +8,6 @@ The cluster must become healthy after each *episode*. In some systems no other m
 has stopped the updates, the second therefore hits a follower.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import trio

@@ -10,8 +10,6 @@ To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and l
 ``telegraft.harness.faults.registry``.
 """
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence

@@ -8,8 +8,6 @@ Replicas make up for what a minority loses, and each tier is another program. So
 each tier, and for the losses of a majority.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

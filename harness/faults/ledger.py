@@ -14,8 +14,6 @@ Times are ticks of a counter, since only the order of events matters.
 Counts of successes cannot replace this rule, because they pass a store that first works after its only kill.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Hashable, Iterable
 from dataclasses import dataclass, field

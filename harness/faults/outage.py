@@ -8,8 +8,6 @@ A file does not say which tier calls which. So a drawn plan has ``callers="all"`
 The completed plan lists the victims and their callers, so it replays as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio

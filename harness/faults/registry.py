@@ -1,7 +1,5 @@
 """Lists all fault families (types of fault) by name, for the command line, the schedule and the report."""
 
-from __future__ import annotations
-
 from telegraft.harness.faults.families.client_link import ClientLink
 from telegraft.harness.faults.families.clock_step import ClockStep
 from telegraft.harness.faults.families.corrupt_file import CorruptFile

@@ -17,8 +17,6 @@ A system with tiers needs other faults, which ``telegraft.harness.faults.tier_sc
 ``telegraft.harness.faults.action_schedule``.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterable

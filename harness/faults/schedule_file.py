@@ -1,7 +1,5 @@
 """Reads the file of ``--schedule``: a run's schedule.json, or a hand-written JSON list of faults (``Entry``)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Defines what a schedule is drawn from: the run's parameters, and the time slots that it has for faults."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ A list of links in the file would let a forgotten one go untested. The cost is t
 the schedule.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from typing import NamedTuple

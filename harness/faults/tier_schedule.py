@@ -15,8 +15,6 @@ stop at a different point on each connection. If they stopped at once, an applic
 would never lose the reply to a commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from enum import IntEnum

@@ -7,8 +7,6 @@ was finished. A tier that never calls another may get its jobs from a file, and 
 The traffic is not decoded. So heartbeats pass for work if the run sees no jobs, or if another worker finishes them.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Collection, Iterable, Mapping

@@ -7,8 +7,6 @@ The fields stay flat, because a nested subject would need a translation in the c
 file.
 """
 
-from __future__ import annotations
-
 import math
 import shlex
 from abc import abstractmethod

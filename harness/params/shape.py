@@ -1,7 +1,5 @@
 """Defines the shape of a workload, and the keys that clients share according to it."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Runs a system under faults, or simulates a service, from a test, such as one of pytest."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

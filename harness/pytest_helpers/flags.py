@@ -3,8 +3,6 @@
 A value may also be written as on the command line. None and False omit the flag.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Literal, TypeAlias, TypedDict

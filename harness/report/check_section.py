@@ -1,7 +1,5 @@
 """Renders the report section on a failure of a file's ``check``: its output, and its place among the faults."""
 
-from __future__ import annotations
-
 from linearizability.shared_output.html_document import note, section
 from telegraft.harness.report.crash_section import listing
 from telegraft.harness.report.event_chart import Event, event_chart

@@ -1,7 +1,5 @@
 """Writes the report section that a maintainer needs to repeat the setup: the nodes' commands, and the adapter."""
 
-from __future__ import annotations
-
 import shlex
 
 from linearizability.shared_output.formatting import escaped

@@ -1,7 +1,5 @@
 """Puts the outcome of ``--faults crash-images`` into words."""
 
-from __future__ import annotations
-
 import shlex
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence

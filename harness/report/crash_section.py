@@ -1,7 +1,5 @@
 """Writes the report section on the findings of crash images, for a run and for a campaign."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from linearizability.report.sections import copyable

@@ -1,7 +1,5 @@
 """Renders the report section on members that did not agree on a file's ``digest``."""
 
-from __future__ import annotations
-
 from linearizability.shared_output.html_document import note, section
 from telegraft.harness.report.crash_findings import digest_listings
 from telegraft.harness.report.crash_section import listing

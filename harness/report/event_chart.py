@@ -1,7 +1,5 @@
 """Draws a few events and the faults around them on one time axis."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

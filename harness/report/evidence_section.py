@@ -1,7 +1,5 @@
 """Renders the report section with the evidence for each violation that no other section shows."""
 
-from __future__ import annotations
-
 from linearizability.shared_output.formatting import escaped
 from linearizability.shared_output.html_document import section, sentence
 from telegraft.harness.cluster.topology import short_name

@@ -1,7 +1,5 @@
 """Reads the history of a crash image for the timeline. The run's own history has neither that crash nor its proof."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property

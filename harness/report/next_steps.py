@@ -4,8 +4,6 @@ The history shows what clients saw, not why. A run with ``--trace`` records the 
 trace`` finds the first one that the specification does not allow.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ It covers the operations that prove the violation and the faults during them, si
 fault heals. Lines that differ only in numbers are shown once; if there are still too many, the rarest are kept.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

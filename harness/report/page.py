@@ -3,8 +3,6 @@
 Each section is a function from ``RecordedRun`` to HTML.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Renders the report section on the logged steps, which draws the last ones and their faults on one time axis."""
 
-from __future__ import annotations
-
 from linearizability.shared_output.formatting import escaped
 from linearizability.shared_output.html_document import note, section
 from telegraft.harness.report.event_chart import Event, event_chart

@@ -4,8 +4,6 @@ Unreadable data raises ``ReportError`` with the file, the line and advice, becau
 built from half a history.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Words the one line of a summary that says what a run or a campaign has checked, and what it has not."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

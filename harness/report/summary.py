@@ -4,8 +4,6 @@ A summary has these parts, in this order: one sentence with the verdict, its exp
 line on what was checked, the next step, and the totals with the commands to copy.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from importlib import metadata

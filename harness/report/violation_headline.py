@@ -1,7 +1,5 @@
 """Builds the headline of an invalid run from its violations, for the terminal summary and the report."""
 
-from __future__ import annotations
-
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence
 from telegraft.harness.message import as_message
 from telegraft.harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent

@@ -15,8 +15,6 @@ Unconnected Unix datagrams are not seen. If the kernel refuses ``pidfd_getfd``, 
 unconnected socket on a declared port.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import ip_address

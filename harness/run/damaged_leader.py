@@ -5,8 +5,6 @@ no general way to choose a leader, so intact leaders are restarted one at a time
 these failovers put no write in flight at risk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -1,7 +1,5 @@
 """Turns what the nodes' traced disks have seen into doubts about a run, fault notes, and keys of verdict.json."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

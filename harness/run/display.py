@@ -3,8 +3,6 @@
 The run keeps its state in a ``View`` and calls a ``Display`` for each phase, each event and each periodic refresh.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Any

@@ -21,8 +21,6 @@ This is a violation because data that a node cannot open is as good as lost, and
 invalid run.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections import Counter

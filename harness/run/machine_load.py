@@ -6,8 +6,6 @@ The *slowdown* is (CPU time + run-queue wait) / CPU time over the run's processe
 Timeouts are specified for an idle machine. ``LoadMonitor.move_on_after`` extends the deadline by the slowdown.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import sys

@@ -3,8 +3,6 @@
 Faults aimed at the leader hit the leader of the highest term seen. Two leaders of one term violate election safety.
 """
 
-from __future__ import annotations
-
 import itertools
 from abc import ABC, abstractmethod
 from collections.abc import Iterable

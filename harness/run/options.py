@@ -1,7 +1,5 @@
 """Turns the options of ``telegraft harness run`` into a run's parameters. Every function raises ``BadParameter``."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path

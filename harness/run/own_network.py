@@ -3,8 +3,6 @@
 Each run unpacks its images into ``nodes/machines``, and deletes them at its end. After a SIGKILL, they stay there.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Mapping, Sequence

@@ -20,8 +20,6 @@ A full disk ends the run in the same way. The history so far is checked, and the
 Subclasses supply the workload and any further checks. They are internal, and ``one_run`` lists them.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -1,7 +1,5 @@
 """Tells a node's traced disk what the power losses of a run discard."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk

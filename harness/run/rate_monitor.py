@@ -5,8 +5,6 @@ the clients fell short of the requested rate while it was hardly ever idle. Wait
 the harness uses more CPU time than the nodes together: a system that takes the cores is itself the limit.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable

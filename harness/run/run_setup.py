@@ -1,7 +1,5 @@
 """The steps between the command line and a run that depend on the system under test."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import typer

@@ -15,8 +15,6 @@ Traffic that goes straight from node to node is a *bypass*, which no partition c
 hangs at a paused node; and if all traffic bypasses the proxies, their counters show it.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import socket

@@ -1,7 +1,5 @@
 """Builds the cluster of any ``System``: ports, proxies, supervised nodes and what faults need."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack

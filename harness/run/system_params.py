@@ -1,7 +1,5 @@
 """The parameters of a run that tests a system through its adapter, and their validation against that adapter."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Points the paths and commands that a run has stored at the place where its folder is now."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path, PurePosixPath

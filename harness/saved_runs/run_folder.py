@@ -25,8 +25,6 @@
 The folder and its symlinks are created first, so that an interrupted run can be found too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import platform

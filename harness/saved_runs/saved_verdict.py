@@ -1,7 +1,5 @@
 """Reads the verdict of a saved run, whichever release has written it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from pathlib import Path

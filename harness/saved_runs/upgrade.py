@@ -15,8 +15,6 @@ A folder is upgraded only in memory, because it is evidence, and may be read-onl
 Plans and campaigns have no format number. Their keys show what needs converting.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re

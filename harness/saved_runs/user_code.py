@@ -7,8 +7,6 @@ If a saved path is absolute, the project's root is unknown, so a file matches if
 the saved one.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

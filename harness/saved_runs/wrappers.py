@@ -3,8 +3,6 @@
 A wrapper stands in for a Python file wherever a command takes one, but it is never run. Its first line describes it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

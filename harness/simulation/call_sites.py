@@ -7,8 +7,6 @@ chance falls with each call, and it gets the errors that it has had least often.
 A simulated resource calls ``draw``, and raises the error itself. The product has no branch for any of this.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ A block is the body of a function, or of a branch, loop or exception handler ins
 a byte, the block's *mark*, at the start of each.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from itertools import chain

@@ -4,8 +4,6 @@ The modules are instrumented as they are imported, with their line numbers uncha
 process of its own, so the marks never need to be cleared.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Sequence, Set

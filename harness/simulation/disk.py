@@ -24,8 +24,6 @@ name and path beforehand, so that a simulation can pause a node there or end it 
 All randomness comes from ``seed`` (failed writes and syncs) and from the generator passed to ``crash``.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -7,8 +7,6 @@ invented: they would lie about the disk's content.
 Checks use the ``SimulatedDisk`` itself, where no error is injected.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

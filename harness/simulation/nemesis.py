@@ -1,7 +1,5 @@
 """Starts the faults and operator actions of a plan at their times and on their targets."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from random import Random

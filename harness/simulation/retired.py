@@ -4,8 +4,6 @@ A saved failure of a retired check is unknown if the other checks pass. A replay
 campaign's verdict.json, so a plan that is copied out of that folder can be valid.
 """
 
-from __future__ import annotations
-
 RETIRED_WORKLOADS = frozenset(
     {
         "addresses",

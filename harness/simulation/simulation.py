@@ -4,8 +4,6 @@
 digest. ``ChatSimulation`` and ``ServiceSimulation`` add their clients and their own checks, and define the phases.
 """
 
-from __future__ import annotations
-
 import struct
 from abc import ABC, abstractmethod
 from io import BytesIO

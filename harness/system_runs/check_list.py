@@ -1,7 +1,5 @@
 """Lists the checks of a run. Their order does not matter."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 from telegraft.harness.checks.check import Check

@@ -4,8 +4,6 @@ The system must be healthy before clients begin, and again after the last fault.
 read what they can, because a lost write is a violation with or without progress.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import shutil

@@ -4,8 +4,6 @@ A thread cannot be interrupted. It keeps running after its caller is cancelled, 
 thread touches its connection meanwhile. So an abandoned thread closes the connection itself.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ reset that follows from a crash after its request, and a health check that only 
 from this process to such a proxy is refused here, as the target itself would refuse it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """Checks the form of the attributes of an adapter and its workload, before a run depends on them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple

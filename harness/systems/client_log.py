@@ -1,7 +1,5 @@
 """Sends what an adapter and its client library log through ``logging`` to a file, instead of the terminal."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

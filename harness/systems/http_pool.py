@@ -4,8 +4,6 @@ A request through httpx2 costs the harness more CPU time than it costs etcd. Thi
 or cookies, so the adapters leave such requests to httpx2. It raises httpx2's exceptions, so callers handle both alike.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping

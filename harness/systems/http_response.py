@@ -1,7 +1,5 @@
 """Reads one HTTP response of a system under test, in linear time and bounded memory. h11 decides where it ends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from http import HTTPStatus

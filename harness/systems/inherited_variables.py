@@ -3,8 +3,6 @@
 A value may be a password, and run folders are shared, so only a salted hash is kept.
 """
 
-from __future__ import annotations
-
 import hashlib
 import inspect
 import os

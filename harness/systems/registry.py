@@ -4,8 +4,6 @@ A package registers an adapter in the entry-point group ``telegraft.systems``: t
 loads a subclass of ``System``. No adapter is imported before it is requested.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 A reply beyond them fails its call, and the run goes on. Since nobody has examined that reply, the run cannot be valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

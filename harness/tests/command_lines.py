@@ -1,7 +1,5 @@
 """Checks that a ``telegraft`` command line names only commands and options that exist."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

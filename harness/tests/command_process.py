@@ -1,7 +1,5 @@
 """Runs the ``telegraft`` command in a process of its own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

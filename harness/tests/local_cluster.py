@@ -1,7 +1,5 @@
 """Runs ``telegraft cluster up`` with real processes, for tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

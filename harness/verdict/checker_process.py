@@ -4,8 +4,6 @@
 JSON object.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

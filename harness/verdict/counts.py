@@ -1,7 +1,5 @@
 """Words the totals of a run's operations and faults, for every output that shows them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

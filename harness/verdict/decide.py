@@ -8,8 +8,6 @@ One doubt often causes others, so ``reason`` names only the first; ``doubts`` in
 ``history_verdict`` is the verdict on the history alone, the same as that of ``telegraft check``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The reasons why a run without a violation is unknown. Their codes and fields are public; their sentences are not."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from telegraft.harness.cluster.topology import list_nodes, node_label

@@ -5,8 +5,6 @@
 unknown, and says why.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

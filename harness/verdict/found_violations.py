@@ -1,7 +1,5 @@
 """Derives the keys of a result from the run's violations: the reason, the class, the proof and the counts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from linearizability.report.headline import UNCLASSIFIED

@@ -1,7 +1,5 @@
 """The hints beside a verdict. Their codes and fields are public; their sentences are not."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import ClassVar
 

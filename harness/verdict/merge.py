@@ -1,7 +1,5 @@
 """Defines what a check may find, and merges the findings of all checks, whatever their order."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple, TypeAlias
 

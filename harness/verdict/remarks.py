@@ -4,8 +4,6 @@ To add one, define it in ``violations.py``, ``doubts.py``, ``warnings.py`` or ``
 row in the manual.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Annotated, Any, ClassVar, NamedTuple
 

@@ -1,7 +1,5 @@
 """Defines ``Result``: what a run writes to verdict.json, and what every output reads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Self

@@ -4,8 +4,6 @@ A run writes those keys of a group that it has set, and each object among them w
 are ``OPTIONAL``. Whatever a saved result lacks is read as its default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Puts the faults during a start into words: the kills of ``crash-images``, and the errors of ``start-errors``."""
 
-from __future__ import annotations
-
 from linearizability.shared_output.formatting import plural
 from telegraft.harness.verdict.result_keys import StartFaults
 

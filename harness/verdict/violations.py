@@ -3,8 +3,6 @@
 A violation keeps what it quotes, such as a node's error, in fields. Each output asks it for the words that it needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from pydantic import Field

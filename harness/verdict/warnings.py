@@ -1,7 +1,5 @@
 """The warnings beside a verdict, in the order in which it shows them. Their codes and fields are public."""
 
-from __future__ import annotations
-
 from telegraft.harness.verdict.remarks import Command, PossibleCause, Suspicion
 
 

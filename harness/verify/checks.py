@@ -1,7 +1,5 @@
 """The checks of ``telegraft verify``: the command of each, and how to summarize its JSON output."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

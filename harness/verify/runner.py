@@ -4,8 +4,6 @@ Each check is a command that a user can run by hand. It is ``valid`` or ``invali
 crash, a timeout or a usage error makes it ``unknown``. The command's output is kept in a log file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Attributes a mistake in an adapter or a workload to its method and line, rather than to the harness."""
 
-from __future__ import annotations
-
 import inspect
 import reprlib
 import traceback

@@ -6,8 +6,6 @@ A gain of any key counts, because one worker may serve them all in turn. ``teleg
 which replies are gains.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field

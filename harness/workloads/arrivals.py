@@ -8,8 +8,6 @@ unless so many reads had lacked it that none of those replicas can have had it.
 Mixed reads still show a replica that catches up: the updates that it has received never go missing again.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence

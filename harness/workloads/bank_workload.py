@@ -3,8 +3,6 @@
 Clients only read until one of them has seen the accounts, so the history shows the total before its first transfer.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from typing import Any

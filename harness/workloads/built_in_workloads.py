@@ -7,8 +7,6 @@ counter's, every value is written to a key once, so a read identifies the writes
 The run's shape may change the keys, their lifetime and the mix, except where a user's instance or subclass sets them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

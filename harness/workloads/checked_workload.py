@@ -1,7 +1,5 @@
 """Checks what a workload's methods return, before it reaches the clients and the history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Keeps a history readable if the disk fills up: it then ends with its last whole record."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from pathlib import Path

@@ -9,8 +9,6 @@ the jobs that a later one has overtaken no longer count. All this only steers th
 ``telegraft.harness.workloads.add_backlog`` and the checker judge the final reads.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Hashable, Iterator

@@ -6,8 +6,6 @@ At the end every key is read through each node and every queue is drained, which
 model allows stale reads, a key that lacks a write gets time to catch up, and is then read again as a *final* read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The workload of a TOML file with ``load``: each operation is one call of that command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Operations are recognized by the names that the built-in models use. Any other i
 a workload without reads, such as a lock, it is also a read, because only its success shows the state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any
 

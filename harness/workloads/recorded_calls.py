@@ -4,8 +4,6 @@ An operation is a name ``f`` and a request of plain values. It is called once, m
 fail or info.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -10,8 +10,6 @@ The recorder rejects overlapping operations of one process, a completion without
 continues after ``info``. Such a process takes a new number, ``lanes`` higher, so ``process % lanes`` names the client.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Describes a subscriber as plain data, which both real runs and the simulator's saved plans contain."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Defines ``Workload``: which operations clients issue, and which model the history is checked against."""
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections import deque

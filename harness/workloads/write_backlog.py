@@ -3,8 +3,6 @@
 It only decides how long to wait. The checker decides whether a final read lacks a write.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ user.
 Reports can be lost or late, and nodes of release 0.10 send none. That affects only how fast a user is served.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

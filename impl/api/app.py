@@ -4,8 +4,6 @@ The application depends only on the ``ChatService`` and ``ClusterService`` proto
 application, and tests can call it through ASGI without a server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from telegraft.impl.api.auth.sessions import Authenticator

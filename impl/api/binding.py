@@ -1,7 +1,5 @@
 """Prepares the call of an endpoint as far as the request's target decides it. Many requests share the result."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -3,8 +3,6 @@
 A header that changes nothing is accepted, such as a range that covers the whole body or ``Content-Encoding: utf-8``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

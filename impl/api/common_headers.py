@@ -5,8 +5,6 @@ sent, so they must not be stored (RFC 9111, section 5.2.2.5) unless the operatio
 against caches that store them anyway.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, count

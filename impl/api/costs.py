@@ -1,7 +1,5 @@
 """Defines what requests cost. The unit is the work for one short message in a batch, roughly 50 us on each node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

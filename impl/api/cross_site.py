@@ -16,8 +16,6 @@ Two kinds of origin are exempt: those in the option ``allowed_origins``, because
 and the URLs of cluster members, because the web UI fails over to other nodes.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple

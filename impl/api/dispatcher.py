@@ -12,8 +12,6 @@ Most of that work is the same for many requests, and is done once:
 Each is a function of its key alone, so none has to be invalidated. Who a token belongs to is asked for every request.
 """
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Callable, Collection
 from functools import lru_cache, partial

@@ -4,8 +4,6 @@ A state-machine rejection keeps its ``reason`` and ``as_of``. ``NotDone`` become
 other exception 500.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TypeAlias
 

@@ -11,8 +11,6 @@ Resuming the connection's task costs as much as a write. So while that task is i
 messages itself. The connection's task does all that may wait or take long, such as finishing a partial write.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial

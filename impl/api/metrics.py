@@ -8,8 +8,6 @@ Prometheus takes a counter that falls for one that restarted at 0, so every coun
 also misses the first increase of a new series, so the series that alerts depend on exist from the start.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Callable, Iterator, Mapping
 from itertools import accumulate

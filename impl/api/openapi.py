@@ -4,8 +4,6 @@ It lists every possible status and problem type, because a client cannot know wh
 retry.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import re

@@ -3,8 +3,6 @@
 Endpoints declare their parameters by using these types in their signatures (``telegraft.impl.api.routing``).
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Awaitable, Callable, Mapping

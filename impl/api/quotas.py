@@ -18,8 +18,6 @@ A lone user still empties its buckets, so the rates apply as soon as someone els
 other limits always bind, and so do all rates of an address, or if the operator has set one.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Callable

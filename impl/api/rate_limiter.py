@@ -3,8 +3,6 @@
 Each bucket is stored as the time at which it will be full. Beyond ``MAX_KEYS``, the least recently used key is evicted.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """A request as the parameters of an operation read it (``telegraft.impl.api.parameters``)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 

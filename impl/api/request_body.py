@@ -5,8 +5,6 @@ well-formed JSON (RFC 8259, section 8.2) but not Unicode text, and pydantic repo
 body is therefore parsed again, leniently, to find the field that contains one.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

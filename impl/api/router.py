@@ -4,8 +4,6 @@ The paths form a tree. The branch of a literal segment also holds the paths that
 search never backtracks. If several paths match, the one that was declared first wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from telegraft.impl.api.routing import Operation

@@ -14,8 +14,6 @@ A ``body`` that is not JSON has the type ``BodyStream``, which the method reads 
 that parses its own JSON takes ``Annotated[bytes, Model]``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field
 from inspect import cleandoc

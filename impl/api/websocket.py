@@ -15,8 +15,6 @@ reads and executes frames in order, and another writes new messages.
 meantime, which bounds the work in flight, keeps the order across a change of leader, and lets the next batch form.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -13,8 +13,6 @@ the share that was queued.
 Links and leaders change, so an old base is measured again, with a chunk that has no others ahead of it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext

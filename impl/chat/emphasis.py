@@ -4,8 +4,6 @@ CommonMark also finds emphasis in ``2*3*4``, ``__init__.py`` and ``*.tar.*``. He
 words. In doubt they stay text, because a visible marker does less harm than a missing operator.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, TypeAlias

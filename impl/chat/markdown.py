@@ -9,8 +9,6 @@ what a text says. ``telegraft.impl.chat.emphasis`` has the rule for emphasis. If
 number, a sign or an operator, the text is parsed again without that kind of block.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Sequence

@@ -19,8 +19,6 @@ the nodes' comparisons find that. The copy needs as much disk space as the datab
 next comparison or node start removes it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator

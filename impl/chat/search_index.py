@@ -26,8 +26,6 @@ first serves searches. Both may be deleted while no node uses them, and are rebu
 ``MAX_AGE_S``, and one that a single step can rebuild is not reused after a start.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Callable, Iterator

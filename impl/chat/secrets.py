@@ -1,7 +1,5 @@
 """Generates secrets and the digests under which the replicated state stores them."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import urlsafe_b64encode
 from random import Random

@@ -1,7 +1,5 @@
 """Defines the chat service as the HTTP API sees it. ``impl/node/service.py`` describes the outcomes of a call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias

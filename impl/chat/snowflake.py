@@ -14,8 +14,6 @@ Generating an id never blocks. If the clock stalls or steps back, ``Snowflakes``
 millisecond's sequence numbers run out, it borrows the next millisecond. A clock before the epoch counts as the epoch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 

@@ -4,8 +4,6 @@ Replicas may run Pythons with different Unicode tables. So characters are classi
 ``\\w``, ``isalpha`` or the like, and only those of ``unicode_14`` are normalized or case-folded.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Container

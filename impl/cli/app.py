@@ -4,8 +4,6 @@ This module defines the command and the subcommands of the implementation. The o
 entry-point group ``telegraft.commands``: each entry point loads to a function that takes the typer application.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import sys
 from copy import copy

@@ -3,8 +3,6 @@
 Commands authenticate with the token in the environment variable ``TELEGRAFT_TOKEN``.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -6,8 +6,6 @@ hosts. Keys are readable only by their owner, and only renewal overwrites a file
 own CA, such as step-ca or cert-manager.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -1,7 +1,5 @@
 """Hints on how to connect to a node from a browser or a terminal."""
 
-from __future__ import annotations
-
 import getpass
 import re
 import shlex

@@ -6,8 +6,6 @@ section: ``Examples:`` has one command per line, and any other has a term and it
 The help is plain text, because importing ``rich`` would double the time that ``--help`` takes.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """Declares the operator commands. Each imports its implementation lazily to keep ``telegraft --help`` fast."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Options and cluster access that several commands share."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import shlex

@@ -5,8 +5,6 @@ keeps its privileges, because its input may be readable only by root, and hands 
 it ends. The account can change the directory meanwhile, so links are never followed or handed over.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

@@ -3,8 +3,6 @@
 SQLite reports a long path only as "unable to open database file", and Python as "AF_UNIX path too long".
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads a failed command's pipes to their end, because SIGPIPE would kill the programs that write to them."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

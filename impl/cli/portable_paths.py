@@ -1,7 +1,5 @@
 """Spells paths for saved files and printed commands, so that they hold in any checkout of the user's project."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``telegraft push-key``: creates a cluster's key for Web Push. Needs the ``push`` extra."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from telegraft.impl.chat.push.keys import new_key

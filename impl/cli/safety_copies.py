@@ -1,7 +1,5 @@
 """Describes a safety copy for the doctor and the cluster's health."""
 
-from __future__ import annotations
-
 from telegraft.impl.node.service import SafetyCopy
 
 ORIGINS = {

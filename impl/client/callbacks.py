@@ -1,7 +1,5 @@
 """Calls the callbacks that a program gives to the client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from inspect import iscoroutine
 

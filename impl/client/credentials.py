@@ -1,7 +1,5 @@
 """Identifies a client to the cluster: session records, tokens, and the user header of a development cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from datetime import datetime

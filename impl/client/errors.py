@@ -1,7 +1,5 @@
 """Defines the exceptions that client calls raise."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.chat.commands import Rejected

@@ -1,7 +1,5 @@
 """Downloads an export, and detects whether it is complete."""
 
-from __future__ import annotations
-
 import json
 from typing import BinaryIO
 

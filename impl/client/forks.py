@@ -1,7 +1,5 @@
 """Keeps a client's state apart in processes that were forked from each other."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar

@@ -1,7 +1,5 @@
 """The client's records of join links, and the parsing of a link."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 

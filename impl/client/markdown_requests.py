@@ -1,7 +1,5 @@
 """Builds the requests that parse Markdown."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 

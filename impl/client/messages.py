@@ -3,8 +3,6 @@
 The log stores the number of the message that they refer to at the start of their text. The API has a field for it.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from telegraft.impl.chat.commands import Message

@@ -6,8 +6,6 @@ Given several URLs, the client asks the nodes for their status and uses the firs
 change to a node that hangs. It chooses again after a failure, but never repeats a change that may have been applied.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Defines the types of the client's options, and of its arguments that have a fixed set of values."""
 
-from __future__ import annotations
-
 import random
 import ssl
 from collections.abc import Sequence

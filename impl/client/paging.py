@@ -1,7 +1,5 @@
 """Iterates over lists that the API returns in pages."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, Self, TypeVar

@@ -5,8 +5,6 @@ retry. ``proposed_id`` is never sent, because the leader assigns it. A response 
 malformed.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence

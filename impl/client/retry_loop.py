@@ -33,8 +33,6 @@ Clients derived from each other share their connections and the cached leader. M
 All waiting goes through ``telegraft.impl.client.scheduling``, so that ``SyncClient`` runs this code too.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import re

@@ -5,8 +5,6 @@ an ``telegraft.impl.client.http.exchange.Http``. With their blocking variants, s
 ``run_blocking`` can run it on the caller's stack like an ordinary function.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Coroutine, Hashable

@@ -9,8 +9,6 @@ A restore from a backup ends the subscription. Nodes reject a position that was 
 is no proof that everything the program has read did, so a change of the cluster's *epoch* is treated alike.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator

@@ -5,8 +5,6 @@ It runs the methods of ``Client`` on the calling thread, without an event loop (
 with any blocking function.
 """
 
-from __future__ import annotations
-
 import ssl
 import threading
 import weakref

@@ -15,8 +15,6 @@ has confirmed the factor, it prolongs a call only while the client keeps receivi
 succeed, so its first attempt gets the time that the late response has taken.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import TypeAlias

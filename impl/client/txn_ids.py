@@ -1,7 +1,5 @@
 """Generates transaction ids."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random, SystemRandom
 

@@ -5,8 +5,6 @@ task, and its cancellation is passed on. If the node fails, the task that opened
 block raises the failure instead. However the block ends, it waits until the node has released its port and its files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading

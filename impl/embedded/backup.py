@@ -1,7 +1,5 @@
 """Backs up a running or stopped embedded node, and restores the backup. The file is a snapshot, as for the chat."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Exports a replica's state at one index, as a snapshot or as the digest that replicas compare."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

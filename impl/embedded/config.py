@@ -1,7 +1,5 @@
 """Defines and validates the options of an embedded node."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -24,8 +24,6 @@ them.
 Reports are not acknowledged. They are repeated periodically, and to each new leader.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 

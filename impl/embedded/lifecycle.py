@@ -1,7 +1,5 @@
 """Opens, runs and closes an embedded node under trio, in a real or a simulated ``Environment``."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial

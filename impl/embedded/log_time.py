@@ -5,8 +5,6 @@ decrease nor stand still, or nothing would expire. So it then follows the monoto
 cluster's time has caught up. A leader counts only from its election, so a failover makes nothing expire early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -1,7 +1,5 @@
 """Defines the interface of a user's state machine."""
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format
 from collections.abc import Callable

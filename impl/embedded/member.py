@@ -1,7 +1,5 @@
 """Connects a replica to the generic node: stamps commands on the leader, and releases confirmed results."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

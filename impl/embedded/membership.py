@@ -8,8 +8,6 @@ takes the old node's vote in one change.
 The configuration must name the new node's incarnation. A node tells that to any peer that it refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Words the errors of a replica whose results or state contradict its log or its snapshot."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.impl.embedded.machine import ReplayMismatch

@@ -4,8 +4,6 @@ A method checks and serializes its arguments in the caller's task, and does the 
 ``_call``. Under asyncio, that loop has its own thread (``telegraft.impl.embedded.asyncio_bridge``).
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import os

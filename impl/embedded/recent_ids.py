@@ -6,8 +6,6 @@ minute form a *generation*, which expires as a whole. Within it, the hash select
 The records are replicated and stored, so nothing in this module may change without a new format.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import Iterable

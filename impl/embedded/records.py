@@ -6,8 +6,6 @@ The rules of format 13 apply from the first ``Format13Command`` in a log on. An 
 or a later snapshot, so it stops instead of applying other rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Literal, NamedTuple, TypeAlias
 

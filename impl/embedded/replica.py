@@ -10,8 +10,6 @@ rules of format 13, no hash of a value with a ``frozendict`` counts against a re
 Its methods may run on a worker thread while the event loop reads its attributes.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 from bisect import bisect_right

@@ -15,8 +15,6 @@ that index. If a response from after that index has been evicted, the request mi
 applied. A delayed or internally retried request therefore never runs twice, however small the table is.
 """
 
-from __future__ import annotations
-
 import re
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 No record shows what the user's code did to its state, so a replay that differs never replaces the live state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 

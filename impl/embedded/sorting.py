@@ -4,8 +4,6 @@ The items are sorted in *runs*. Samples of the runs then divide all items into r
 each range is sorted by itself.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import batched

@@ -12,8 +12,6 @@ A node that starts looks up the last hash in its log. Until its replay has passe
 writes no snapshot. This works even if all nodes have the same changed code, and so agree with each other.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Serializes, hashes and describes a user's commands and results. The hashes are stored, so they must never change."""
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 import hashlib

@@ -1,7 +1,5 @@
 """Finds the time of the last command in a copy of an embedded node's data, without running its state machine."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

@@ -5,8 +5,6 @@ response that is streamed, it returns an ASGI application instead, which the ser
 (``telegraft.impl.http.asgi``).
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import suppress

@@ -6,8 +6,6 @@ together with the head. For a long-lived stream, the application can return earl
 only writes need not poll ``receive``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 from urllib.parse import unquote

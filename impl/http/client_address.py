@@ -6,8 +6,6 @@ only while the address so far is a trusted proxy: anything further left is the c
 An IPv6 client counts as its /64 network, because one host can use all of those addresses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

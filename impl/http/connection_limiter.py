@@ -14,8 +14,6 @@ client may have closed only its sending half, but the connection moves to the po
 needed. Requests therefore pay nothing for watching their connections.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable

@@ -4,8 +4,6 @@ A request is open from its head to the end of its response, and a response is co
 therefore omits pending requests, those whose client disconnected first, and those with an unreadable head.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import msgspec

@@ -1,7 +1,5 @@
 """The headers of a file download, and the part of the file that a request asks for (RFC 9110, section 14)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 from urllib.parse import quote

@@ -5,8 +5,6 @@ messages. The query still runs at the requested consistency; only the transfer a
 Responses have no modification date and no ranges, so the other conditional headers are ignored, as the RFC requires.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from functools import lru_cache

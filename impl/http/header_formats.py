@@ -4,8 +4,6 @@ A problem (RFC 9457) is identified by its ``type``, a URN that never changes; ``
 A problem with both ``reason`` and ``as_of`` is the state machine's reply ``Rejected(reason, as_of)``.
 """
 
-from __future__ import annotations
-
 import re
 
 # --- headers -----------------------------------------------------------------------------------------------------

@@ -3,8 +3,6 @@
 The handshake is part of a connection's first read, so connection limits and idle timeouts cover it.
 """
 
-from __future__ import annotations
-
 import ssl
 
 import trio

@@ -1,7 +1,5 @@
 """Defines and explains the limits of the HTTP API. A request that exceeds a limit gets an error that names it."""
 
-from __future__ import annotations
-
 BODY_MAX_BYTES = 64 * 1024
 """The size of a request body. A text of ``TEXT_MAX_CHARACTERS`` with every character escaped as a surrogate pair (12
 bytes) takes 48,000 bytes; the rest is room for the JSON around it."""

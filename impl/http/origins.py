@@ -1,7 +1,5 @@
 """Compares URLs by their origin: scheme, host and port (RFC 6454)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from urllib.parse import SplitResult, urlsplit
 

@@ -11,8 +11,6 @@ A client repeats its headers, except for a few values such as ``Content-Length``
 parsed once and cached.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import lru_cache

@@ -4,8 +4,6 @@ Code raises ``Problem``, and the dispatcher turns it into a response. A ``Kind``
 which the API documentation is generated. The raising code adds only ``detail`` (what to do next) and extension members.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Keeps the secrets of webhooks and join links, and the name of an uploaded file, out of logs and error messages."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import unquote
 

@@ -1,7 +1,5 @@
 """Encode HTTP/1.1 responses, including the server's own error responses."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from email.utils import formatdate

@@ -5,8 +5,6 @@ The kernel takes more only when much of its buffer is free, so a slow link misse
 that does not read, it has packets in flight, and is then judged by the bytes that it has delivered.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import struct

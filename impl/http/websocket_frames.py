@@ -4,8 +4,6 @@ wsproto takes longer to parse a frame than the node takes to apply the message i
 frame is therefore decoded here. All others go to wsproto, including every invalid one, so it alone reports errors.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import Final

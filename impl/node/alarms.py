@@ -10,8 +10,6 @@ if another voter can take it. It keeps replicating and voting, because its log m
 The component says what has happened. The table in this module says what the operator should do about it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A node reaches the outside world only through its ``Environment`` and trio's soc
 process. A simulation passes its own, and so runs the same code in virtual time.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 import time

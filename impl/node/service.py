@@ -4,8 +4,6 @@ Every request ends in one of three ways: with a response, with ``NotDone`` (no e
 ``OutcomeUnknown`` (it may have taken effect, or still may). Clients import this module, so it must stay cheap to load.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from copy import copy

@@ -4,8 +4,6 @@
 state machine, and carries optional callbacks. The node treats commands, queries and responses as opaque values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

@@ -11,8 +11,6 @@ A process that is silent for ``SILENCE_S`` or violates the protocol has failed a
 limit is killed too, but its command ends with an error, since that outcome is the same on all replicas.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

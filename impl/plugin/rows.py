@@ -5,8 +5,6 @@ snapshots, digests and backups include them. A request that exceeds a limit is s
 be rejected (``refusal``), identically on all replicas.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from itertools import islice, takewhile

@@ -7,8 +7,6 @@ Silence may mean a loss or just a slow link, so it repeats no chunk. It sends a 
 is known to need. Behind chunks that were only slow, that byte is a duplicate. After a loss, it causes a new report.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.raft.settings import Settings
 from telegraft.impl.raft.window import Window
 

@@ -8,8 +8,6 @@ Learners receive the log without voting, so they can catch up before promotion. 
 The joint configuration lists removed members in ``leaving``, so that any later leader can finish the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import msgspec

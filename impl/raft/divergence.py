@@ -5,8 +5,6 @@ Raft identifies an entry by its index and term, and trusts that a leader has all
 Landmarks are a few committed entries of each term, which a member remembers after it has compacted its log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 from typing import NamedTuple

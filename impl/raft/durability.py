@@ -5,8 +5,6 @@ become one numbered batch, which the driver reports by number. A held message is
 earlier ones are durable. Ticks with an unconfirmed write are counted, so that a leader with a hung disk steps down.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

@@ -22,8 +22,6 @@ Messages may be lost, duplicated, delayed and reordered. Time enters as ``Tick``
 Events and effects are msgspec structs: several are made for each message, five times as fast as dataclasses.
 """
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 import msgspec

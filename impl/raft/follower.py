@@ -9,8 +9,6 @@ a committed entry stops the node. *Snapshots* (section 7) arrive in chunks, whic
 the last, the log starts at the snapshot. For *reads*, see ``read_index_requests``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

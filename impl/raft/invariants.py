@@ -8,8 +8,6 @@ over several members (election safety, log matching, leader completeness) belong
 ``CheckedCore`` is a core that checks itself; a node runs it when its configuration says ``check_invariants``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -13,8 +13,6 @@ Old durable entries can be *evicted* from memory. They remain part of the log, w
 only the driver can read them, from disk.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ belongs to and the sender's term at the moment it was made. A reply also carries
 (``round``), so that a late reply is never taken for the reply to a newer request.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

@@ -5,8 +5,6 @@ step (``step_record``). ``HiddenState`` also affects later steps. Both omit defa
 happens elsewhere, because the implementation must not depend on the specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -14,8 +14,6 @@ known, the follower has *lost* acknowledged entries. ``match`` stays, because th
 driver tells the follower, which returns as a new incarnation (``events.Forgot``).
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from telegraft.impl.raft.chunk_schedule import ChunkSchedule

@@ -5,8 +5,6 @@ once the leader has replicated it on a majority of the servers, itself included.
 a majority of the old voters and a majority of the new voters; never on a majority of their union.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from telegraft.impl.raft.messages import Configuration, NodeId

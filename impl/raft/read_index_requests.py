@@ -8,8 +8,6 @@ No timer ends a read, because its answer may be on the way. The request is repea
 changes, or the caller gives up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 

@@ -14,8 +14,6 @@ response has moved them to a newer term. A restarted voter assumes that it has j
 since it would not stand for election any earlier.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import TypeAlias

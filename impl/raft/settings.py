@@ -1,7 +1,5 @@
 """Defines the settings of a Raft member and the statistics that it reports."""
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 import msgspec

@@ -8,8 +8,6 @@ That does not hold right after a loss. For example, a link drops all large packe
 heartbeats on the next one get ahead of the entries. The signs count again once they have gone on for a while.
 """
 
-from __future__ import annotations
-
 OVERTAKING_ELECTION_TIMEOUTS = 2
 """How long the signs after a loss prove nothing. The leader sends the entries again within two round trips."""
 

@@ -6,8 +6,6 @@ values. Client payloads are never written: an entry is ``[index, term, digest]``
 Configurations are written in full, except for addresses.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeAlias

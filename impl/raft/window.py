@@ -22,8 +22,6 @@ is a congestion control for background traffic, and this window runs on top of T
 - It keeps the shortest delay of each of the last minutes. Here, a period ends only when little is in flight.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 import msgspec

@@ -1,7 +1,5 @@
 """Bounds a step of work by the size of its items. A count is not enough: one text can be as long as a thousand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 

@@ -4,8 +4,6 @@
 is about 1,000 times slower; commands for which this matters print the warning of ``slow_checksum_warning`` once.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable
 

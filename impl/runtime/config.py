@@ -5,8 +5,6 @@ Environment variables take precedence: ``TELEGRAFT_HTTP=127.0.0.1:8107`` sets on
 remedy.
 """
 
-from __future__ import annotations
-
 import difflib
 import json
 import os

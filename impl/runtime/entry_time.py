@@ -1,7 +1,5 @@
 """Names a log entry for an operator, who needs its time to know which writes a copy holds or has lost."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime
 

@@ -29,8 +29,6 @@ cancellation would reach. So it ends the run at once, like one in trio's loop: `
 ``TrioInternalError``.
 """
 
-from __future__ import annotations
-
 import math
 import select
 import threading

@@ -4,8 +4,6 @@ A *format* numbers all that a release stores, taken together (``docs/reference/c
 also has a counter of its own, which began earlier, so the numbers differ. A released number never changes.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

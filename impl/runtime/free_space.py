@@ -1,7 +1,5 @@
 """Reads the free space of a disk. A simulation replaces this through ``Environment.free_bytes``."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -5,8 +5,6 @@ to a command: those that do belong to the rules (``telegraft.impl.chat.rules``),
 ``telegraft.impl.http.limits``.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

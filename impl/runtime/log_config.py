@@ -1,7 +1,5 @@
 """Configures the format and destination of structlog's output."""
 
-from __future__ import annotations
-
 import atexit
 import logging
 import sys

@@ -1,6 +1,4 @@
 """Defines the valid range of node ids: 1 to ``MAX_NODE_ID``."""
 
-from __future__ import annotations
-
 MAX_NODE_ID = 1023
 """The largest node id. It bounds the memory used to track peers."""

@@ -13,8 +13,6 @@ something falls back to standard error (``print_confirmation``).
 A stream without a file descriptor, such as one captured by a test, is written through its ``write`` method.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -4,8 +4,6 @@
 hung disk. A full queue drops its oldest lines, because the newest may explain why the process exits.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

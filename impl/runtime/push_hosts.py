@@ -4,8 +4,6 @@ Users choose these URLs, and URL parsers disagree on unusual ones. So only a nar
 built from the parts that were checked, without parsing the URL again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

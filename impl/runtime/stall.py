@@ -1,7 +1,5 @@
 """Limits the time that work may go without progress. Work that grows with the data cannot have a fixed time limit."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Splits a long loop into steps, so that it does not block the event loop."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Iterable, Iterator
 from io import BytesIO

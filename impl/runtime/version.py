@@ -1,7 +1,5 @@
 """The version of this Telegraft installation."""
 
-from __future__ import annotations
-
 import importlib.metadata
 from functools import cache
 

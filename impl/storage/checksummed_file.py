@@ -3,8 +3,6 @@
 New content is written to a draft (a temporary file), synced and renamed, so a crash leaves the old or the new content.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar

@@ -20,8 +20,6 @@ Future formats must keep the header's first 24 bytes and the range its CRC cover
 a newer file from a damaged one.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Sequence

@@ -15,8 +15,6 @@ for all threads (``mallopt``; otherwise opening takes 1.4 times as long). The ca
 the next is read, or the following file would take the memory meant for entries.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

@@ -5,8 +5,6 @@
 repairs them.
 """
 
-from __future__ import annotations
-
 import errno
 import shlex
 from pathlib import Path

@@ -11,8 +11,6 @@ the whole directory, including the chat state. The lock ends with its process, s
   3; a format 2 directory is upgraded at its next start.
 """
 
-from __future__ import annotations
-
 import errno
 import secrets
 from contextlib import suppress

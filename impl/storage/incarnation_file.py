@@ -5,8 +5,6 @@ have forgotten something takes a new incarnation (``telegraft.impl.node.integrit
 share their low bits, so any node can tell a repaired member from another directory, however old its own log is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from random import Random

@@ -9,8 +9,6 @@ neither file nor draft is rejected as damaged. A directory with a running node's
 member that lost its log must not be bootstrapped again.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -12,8 +12,6 @@ The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_PER_NODE`
 peers' releases and addresses. Earlier releases ignore those, so the file's format number is unchanged.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path

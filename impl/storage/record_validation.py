@@ -13,8 +13,6 @@ Once old segments are removed, replay starts with a *gap* of unknown terms betwe
 segment. Rules that need those terms are skipped, and the record's ``drops`` flag is trusted.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 

@@ -18,8 +18,6 @@ Damage to a durable *last* frame also leaves such a tail. ``torn_write`` tells t
 whose end was zeroed, or whose newest segments were deleted, reads as an older log; ``sync_marker`` exposes that.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Sequence

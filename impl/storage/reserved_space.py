@@ -9,8 +9,6 @@ compression and deduplication. Once one is used, the log accepts no entries unti
 kept, so that the next process knows the reserve was used.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

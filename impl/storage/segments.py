@@ -10,8 +10,6 @@ Segments are removed oldest first, once their range ends at or below the base.
 A sparse index of *extents* locates entries, so that those that are no longer in memory can be read again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from contextlib import suppress

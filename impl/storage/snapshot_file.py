@@ -8,8 +8,6 @@ Each block's CRC continues from the previous block's, or the header's, so an int
 detected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Entries with the same index and term are equal and have equal predecessors, on w
 can be followed back from any entry, through the pieces of several damaged logs.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@
 written first and is authoritative; earlier releases know only that one. The copy is read if it is damaged or missing.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -7,8 +7,6 @@ frame, or be unreadable, which raises no false alarm.
 A second part, which version 0.5.0 did not write, names the log's last entry. It tells how much a damaged log has lost.
 """
 
-from __future__ import annotations
-
 import struct
 from contextlib import suppress
 from pathlib import Path

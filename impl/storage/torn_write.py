@@ -8,8 +8,6 @@ Disks tear at sectors, which always leaves a hole. A finer tear may count as dam
 hole can be told from a tear only by ``sync_marker``.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.storage.codec import (
     ALIGNMENT_BYTES,
     FRAME_HEADER_BYTES,

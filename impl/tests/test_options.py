@@ -1,7 +1,5 @@
 """Each configuration option reaches its component, and can be changed while clients continue."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -11,8 +11,6 @@ A node also dials a second stream, which starts with a ``PingHello`` and carries
 has padded pings, which a bad link could hold up.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import TypeAlias, final
 

@@ -8,8 +8,6 @@ A node keeps a link to:
   that was removed and added again is a stranger to a member that lacks the entry that adds it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Generic, TypeVar
 

@@ -8,8 +8,6 @@ plaintext and logging why. In TLS 1.3 the peer checks this node's certificate af
 it rejects the certificate, the stream breaks and the next one is plaintext.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import ssl

@@ -5,8 +5,6 @@ addresses is beyond loopback. Names are not resolved, because the answer may cha
 Addresses that a node learns from its cluster are checked when it dials them (``telegraft.impl.transport.tcp``).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

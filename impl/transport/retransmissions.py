@@ -5,8 +5,6 @@ percent, nearly every large message is late. Flow control would take that for a 
 can tell the two apart: it counts retransmissions, and its own round trips leave them out.
 """
 
-from __future__ import annotations
-
 import math
 
 from telegraft.impl.runtime.sockets.socket_progress import PathStatistics

@@ -13,8 +13,6 @@ messages contain their own lengths.
 In-memory streams have no socket, and use trio's stream methods instead.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import sys

@@ -24,8 +24,6 @@ have no other way to learn that it was replaced or removed: the cluster may have
 paused, its streams are still up and no peer redials.
 """
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import math

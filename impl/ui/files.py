@@ -1,7 +1,5 @@
 """What the command line and the terminal client share to send and describe files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, Final

@@ -1,7 +1,5 @@
 """Parses the web UI's links to chats and messages."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Defines the options of the ``check`` command."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 from pathlib import Path

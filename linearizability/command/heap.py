@@ -4,8 +4,6 @@ A history is millions of objects that live until its check ends. Scanning them f
 one just before the process exits gains nothing.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

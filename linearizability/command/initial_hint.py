@@ -4,8 +4,6 @@ No lost, late or repeated update is needed to interpret such a read: the suggest
 The object's history is checked again with that value (``trials``). The verdict does not change.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import time

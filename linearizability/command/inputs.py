@@ -1,7 +1,5 @@
 """Finds the history that a path stands for, and completes the options for it."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Checks one history of the command line, and writes its HTML report."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Defines how the check of one history ended, also if it gave no result."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Sequence
 from pathlib import Path

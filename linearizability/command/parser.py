@@ -1,7 +1,5 @@
 """Parses the command line with the standard library alone."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from functools import partial

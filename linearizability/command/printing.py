@@ -1,7 +1,5 @@
 """Prints the outcomes of the ``check`` command: in full for one history, or one line each for several."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

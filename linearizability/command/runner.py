@@ -1,7 +1,5 @@
 """Checks the histories of a command line in turn, writes the CI reports, and decides the exit code."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

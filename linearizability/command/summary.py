@@ -1,7 +1,5 @@
 """Formats the result of the ``check`` command as lines of text and as a JSON object."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

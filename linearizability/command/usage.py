@@ -1,7 +1,5 @@
 """Rejects arguments that contradict each other, before anything is checked or written."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -7,8 +7,6 @@ The verdict is already known, so a partition that is hard to decide is passed ov
 search, which gives a history the same answer every time unless the deadline is near.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

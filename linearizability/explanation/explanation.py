@@ -11,8 +11,6 @@ There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE
 If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any

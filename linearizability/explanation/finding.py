@@ -1,7 +1,5 @@
 """Defines what ``explanation`` takes and returns. That module is loaded only for an invalid history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 

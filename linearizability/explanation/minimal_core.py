@@ -19,8 +19,6 @@ A trial that hits its limit counts as "not invalid", and the core is then report
 possible, its operations need no trials, and the prefixes tried grow from its end by doubling.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Shortens the history of a register, whose value after a write does not depend on anything before it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -19,8 +19,6 @@ or else the call after which the reply was never possible again.
 Work is limited in steps and configurations, not in seconds, so a history always gets the same explanation.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A search reaches a wrong reply quickly, and spends its time on proving that no o
 which it is stuck is often the bug. It is only a *suspect*, because the search has not tried every order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads history files. Each format is a module with ``NAME``, ``recognises``, ``read`` and a ``Reader``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

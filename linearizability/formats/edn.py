@@ -22,8 +22,6 @@ the same name. Equal elements or keys (``values``), such as 1 and 1.0, are rejec
 are not EDN.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property
 from itertools import accumulate, chain, repeat

@@ -12,8 +12,6 @@ from the queues. The template of a vector is the ``zip`` of its elements' templa
 without running any Python code. Rare notation and all errors are left to ``edn.Scanner``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import deque

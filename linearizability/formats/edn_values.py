@@ -1,7 +1,5 @@
 """The tokens of EDN, and the values that tokens and collections stand for (see ``edn``)."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Hashable, Sequence

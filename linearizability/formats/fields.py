@@ -5,8 +5,6 @@ model does not read (``misread_warnings``). A file is refused if such a field ev
 may replace ``time`` is never used, since it cannot be told from each client's own clock (``unread_clocks``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Opens history files in any of the encodings in which people save them."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable, Iterator

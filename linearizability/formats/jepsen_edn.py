@@ -6,8 +6,6 @@
 A record's tag, as in ``#jepsen.history.Op{...}``, is ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -14,8 +14,6 @@ the request, ``:fail :cas`` happened and found a mismatch, and ``:fail :read :ti
 value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -6,8 +6,6 @@ closing brace, and rewritten as JSON Lines, which are decoded much faster. A cut
 not JSON, and a missed cut gives too few lines. Either way, that batch is read one record at a time.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Sequence

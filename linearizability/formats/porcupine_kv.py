@@ -5,8 +5,6 @@
 Each line has these keys in this order. The line number is the instant, and a completion repeats the request.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -17,8 +17,6 @@ because a recorded interval contains the real one however the lines were interle
 line order, which could narrow an interval and produce a false violation.
 """
 
-from __future__ import annotations
-
 import gc
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

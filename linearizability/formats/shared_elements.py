@@ -4,8 +4,6 @@ Each read of a growing set, list or log repeats the earlier elements. A parser c
 beside the 8 of the reference to it.
 """
 
-from __future__ import annotations
-
 import marshal
 from collections.abc import Hashable, Mapping
 from typing import Any

@@ -5,8 +5,6 @@ operations that the file has shown so far. Lines with others, or with a standard
 the caller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from importlib import import_module

@@ -5,8 +5,6 @@ with the solver, so a ``valid`` verdict depends on the replay alone. It is equiv
 ``log`` model, but takes linear time because it changes the list in place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 

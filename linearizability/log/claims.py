@@ -5,8 +5,6 @@ below can use the log check. Positions count from 1, so position p exists if the
 unique. They are given as hashable keys (``key_of``) that are equal only if the messages are, as ``values`` defines it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ operation. The messages of a read are compared with the binding as a whole list,
 differ, so a read that shows nothing new costs almost nothing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import starmap

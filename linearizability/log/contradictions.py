@@ -19,8 +19,6 @@ The explanation refers to the shortest invalid prefix. Later calls are used only
 message is appended after a read has shown it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeAlias
 

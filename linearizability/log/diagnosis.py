@@ -4,8 +4,6 @@ The solver keeps only positions and instants. The operations behind them are loo
 for the few positions involved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache

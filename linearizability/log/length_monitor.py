@@ -3,8 +3,6 @@
 This finds stale reads, entries lost from the end of a log, and reused positions. Contents are not checked.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Mapping

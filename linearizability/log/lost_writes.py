@@ -4,8 +4,6 @@ This is a bipartite matching that grows by one hole at a time. If no suitable wr
 earlier holes to other writes. So a hole is refused only if no assignment serves it together with all earlier ones.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

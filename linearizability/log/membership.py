@@ -19,8 +19,6 @@ Without holes, the time is linear in the operations times the number of concurre
 after ``MOVES_PER_OPERATION``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

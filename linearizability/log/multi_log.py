@@ -13,8 +13,6 @@ predecessors) is not after its return. Sorting by these instants gives the order
 contradiction is a cycle, or a path from an operation that was called late to one that returned early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias

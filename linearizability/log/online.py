@@ -14,8 +14,6 @@ Intervals are closed, so calls precede returns at the same instant. A return is 
 arrives, or at ``settle``.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence

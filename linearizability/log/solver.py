@@ -20,8 +20,6 @@ caller replays it, so no verdict depends on this argument alone.
 The time is linear in the operations and the messages shown, plus u log u for u candidates.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence

@@ -13,8 +13,6 @@ An append of unknown outcome that no reply shows is dropped. An acknowledged app
 the general search.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Mapping, Sequence
 from itertools import chain, pairwise

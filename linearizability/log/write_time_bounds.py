@@ -7,8 +7,6 @@ the upper bounds. A schedule exists if and only if ``earliest[p] <= latest[p]`` 
 schedules. Ties are allowed, because intervals are closed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from copy import copy
 from itertools import accumulate

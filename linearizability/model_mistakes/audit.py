@@ -7,8 +7,6 @@ A proven mistake raises ``ModelError``. A likely one that could have caused the 
 unknown. One that cannot have caused it gets a warning. Every test is bounded, so it can miss a mistake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Repeats a search without a model's hooks, or with copies of its states, to see whether those change the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from copy import deepcopy

@@ -5,8 +5,6 @@ therefore makes it reject correct histories. This module repeats the steps of th
 them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -3,8 +3,6 @@
 The input is ``("echo", payload)``. The output is the payload, or an object that has it in the field ``echo``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -11,8 +11,6 @@ an unmarked last read must not be stale either, since it is chance which of them
 Each node that was asked for a final read must have answered one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple

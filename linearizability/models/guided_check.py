@@ -6,8 +6,6 @@ that of one element of a set, which are valid if the partition is. A sweep of th
 shows that there is no earlier one. Whatever remains undecided is left to the general search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

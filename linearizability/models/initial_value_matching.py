@@ -5,8 +5,6 @@ for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. A value sta
 it, and otherwise for the first recorded value with that JSON form.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any

@@ -10,8 +10,6 @@ An update of unknown outcome happened if a response reflects it; otherwise it is
 verdict. A read with an unknown outcome or response gives no information.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Sequence

@@ -1,7 +1,5 @@
 """Runs a model's monitor: a cheap incremental check that finds common violations (``fast_check.Monitor``)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from operator import itemgetter

@@ -14,8 +14,6 @@ Some models also know a rejection, such as false for a held mutex. Any other rep
 ``HistoryError``, because a wrong guess would give a wrong verdict. An operation of unknown outcome may have any reply.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

@@ -5,8 +5,6 @@ model's monitors, lookahead and contradictions still hold. An order from its fas
 replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple, TypeAlias

@@ -7,8 +7,6 @@ A lost call that is used by mistake leaves an acknowledged update over, and that
 come last, and the latest of them first.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import accumulate, filterfalse, islice, takewhile

@@ -7,8 +7,6 @@ took effect; they then count as acknowledged. Amounts are treated as divisible, 
 be impossible.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

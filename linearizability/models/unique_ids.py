@@ -4,8 +4,6 @@ The input is ``("generate", anything)``, and the output any JSON value except nu
 the check looks for two equal replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 

@@ -15,8 +15,6 @@ All this assumes that records are in time order. Once one is not, a later line m
 past, which could explain any reply. From then on nothing is settled, and only the complete file has a verdict.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Hashable, Iterator, Sequence

@@ -5,8 +5,6 @@ Linearizability is prefix-closed: nothing that happens after a violation can rem
 interrupt; then a check of the complete history gives the verdict.
 """
 
-from __future__ import annotations
-
 import codecs
 import enum
 import json

@@ -10,8 +10,6 @@ long, it counts as one of unknown outcome, and the checkpoints since are rebuilt
 many values of undecided order, ``Exhausted`` is raised.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress

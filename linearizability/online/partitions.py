@@ -8,8 +8,6 @@ else on the whole partition. If the model cannot assign single operations to par
 history is one partition that is always rechecked.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence

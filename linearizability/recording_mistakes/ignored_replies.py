@@ -1,7 +1,5 @@
 """Finds the replies to updates that say more than a built-in model checks without ``--replies``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Sequence
 from typing import Any, NamedTuple

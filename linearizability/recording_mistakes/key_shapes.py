@@ -9,8 +9,6 @@ A pair or an object may also be the value of a single register. Its reads need n
 sample is examined, since ``Keyed`` rejects any other operation that lacks its key.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ cannot be trusted, the history is rejected; otherwise the result says what was n
 signs that need a second check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -6,8 +6,6 @@ stands if it is the same, or if the model rejects that reading. Otherwise only t
 error says how. The manual lists each reading, and none may rest on a mere resemblance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Self, TypeAlias

@@ -4,8 +4,6 @@ The field ``key`` names an object if two kinds of operation share one, such as a
 by key would test next to nothing, and the field may as well identify a request or a message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 

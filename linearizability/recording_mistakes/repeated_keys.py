@@ -4,8 +4,6 @@ A store may also hold such entries as its values. So if a client has written one
 they wrap it once more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ Most calls and most completions must have it, some call must take time, and it m
 process. A record that lacks it gets the widest time that the other records of its process allow.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress

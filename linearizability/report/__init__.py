@@ -10,8 +10,6 @@
 check imports ``headline``, so this file imports the other modules only on use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

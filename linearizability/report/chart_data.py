@@ -15,8 +15,6 @@ To load 100,000 operations quickly, the layout is columnar, times are delta-enco
     logs              the length of each log over time; see ``log_length_plot``
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Builds the command that checks a file with a given model object. It is the inverse of ``models.find``."""
 
-from __future__ import annotations
-
 import inspect
 import shlex
 import sys

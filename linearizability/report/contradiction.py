@@ -8,8 +8,6 @@ The SVG needs no script and is the same bytes every time. Text is never measured
 wrapped by character count, so they cannot collide with the bars in any font.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import repeat

@@ -3,8 +3,6 @@
 The transactions form a column, and the last edge leads back to the top, so the drawing fits a phone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL, transaction_name

@@ -10,8 +10,6 @@ without a phase is an instant. So is a start that is never stopped, which may be
 A leader observation holds until one with a different node or term, or until that node goes down.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Terminal summaries, verdict.json and HTML reports all use these sentences.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from itertools import combinations

@@ -8,8 +8,6 @@ belongs to client p modulo the number of clients. If that number is neither give
 every process has a lane. The operations that stand for an initial value are in no file, and so in no chart.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property

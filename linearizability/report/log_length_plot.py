@@ -12,8 +12,6 @@ meet.
 The appends and reads to plot come from ``Model.logs``. If they disagree on a message's position, the first is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, pairwise

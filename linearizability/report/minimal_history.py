@@ -16,8 +16,6 @@ Every result has been written as JSON Lines, parsed again and found invalid, bec
 everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

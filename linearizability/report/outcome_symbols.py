@@ -4,8 +4,6 @@ To the checker a rejection is an ordinary response, but a report that can recogn
 pending call is drawn as unknown. Shapes carry the meaning, and colors repeat it.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -3,8 +3,6 @@
 The duration of the check is not on the page, so the same history and verdict give the same bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ Everything that explains the verdict (banner, contradiction, tables) is plain HT
 The charts are drawn on canvases by ``assets/*.js`` from JSON, because the DOM cannot hold 100,000 operations.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from math import ceil

@@ -1,7 +1,5 @@
 """Arranges the faults and leaders around a contradiction in a few rows, however many there are."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

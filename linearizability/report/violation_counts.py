@@ -5,8 +5,6 @@ are not counted, so every count is a lower bound. There are rules for the built-
 model can implement ``CountsViolations``. The rules also classify a contradiction for which the model has no class.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence

@@ -12,8 +12,6 @@ shuffled list would take nearly as much room as the history, so the page shows s
 Here ``|`` stands for ``RUNS_MARK``. Each run has a start and an end: the example has the elements 0, 1, 2 and 8.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import zlib

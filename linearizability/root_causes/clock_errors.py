@@ -1,7 +1,5 @@
 """Raises the clock error that explains one partition to the one that explains all, or withdraws it if none does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

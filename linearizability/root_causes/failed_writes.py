@@ -12,8 +12,6 @@ These trials use only the failing part of the history, and of a long register on
 one more trial uses all of it: the recording is not in doubt if a violation remains whichever failed writes took effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial

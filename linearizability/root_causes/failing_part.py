@@ -1,7 +1,5 @@
 """Selects the recorded operations that the explanation of a violation needs, without splitting the history again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

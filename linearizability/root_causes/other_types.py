@@ -3,8 +3,6 @@
 To the model, nobody wrote that value, so the contradiction has only the read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ partition. It counts operations, configurations and steps of the model, not time
 answer unless the deadline is reached.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -9,8 +9,6 @@ which write the reply saw. In other models, such as a counter, the source is the
 read shows (``StateBefore.source``).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Checks that enough operations succeeded (``--availability``), as Maelstrom's stats and availability checks do."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 

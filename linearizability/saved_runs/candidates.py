@@ -3,8 +3,6 @@
 Otherwise the weakest model could pass a system that promised more, and the strongest could fail one that promised less.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """Chooses the options that a user left out, where a run or its history makes them evident."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections import defaultdict

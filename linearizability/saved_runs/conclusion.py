@@ -4,8 +4,6 @@ A violation of the model stands. Otherwise a run that crashed or was cut short i
 required availability is invalid.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Tells from the operations of a history which models it may be for. ``candidates`` compares them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any

@@ -8,8 +8,6 @@
 Git without symlinks and most archivers save a link as a text file that holds its target, which is followed too.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path, PureWindowsPath

@@ -4,8 +4,6 @@ The log begins with the command line and the test map, which is printed for peop
 passwords, so only the settings named here are kept. The results at the end of the log are not read.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Describes Maelstrom's workloads, and finds the final reads that its histories do not mark."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 It is in this package because the checker cannot import the harness.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

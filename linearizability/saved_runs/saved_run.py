@@ -1,7 +1,5 @@
 """Reads a run's folder: its history, what it says about how to check it, and whether the run finished."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,6 @@ registers. ``witness`` replays every order found. ``frontier`` and ``resumed_sea
 ``outages`` and ``dives`` help the default engine through calls that timed out together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, Protocol, TypeAlias
 

@@ -12,8 +12,6 @@ Each of its steps is legal, and the search drops nothing for it. So a dive may o
 does. It never enters a state twice, whichever lost calls led there, and it never delays a call that changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from functools import partial
 from itertools import takewhile

@@ -20,8 +20,6 @@ violations that depend on the number of unknown operations, but it raises no fal
 A frontier that grows too wide, as for a queue with many unordered values, raises ``Exhausted``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from copy import copy

@@ -17,8 +17,6 @@ and each lost call until the end. To show that an order does exist takes only on
 A sweep that gives up proves nothing, and its caller replays an order before it trusts it. So a guide may guess.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Iterator, Sequence

@@ -15,8 +15,6 @@ In any linearization from here, the member that comes first is not blocked and c
 to try those members. Transactions that are not yet called follow the one that returns next, and never come first.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -31,8 +31,6 @@ nearly always explains; on invalid ones it visits the same configurations as bre
 number of moves, so that partitions can be searched in turns.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterator, Sequence

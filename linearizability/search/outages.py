@@ -7,8 +7,6 @@ one in which the calls were sent, its reverse, and the one in which later replie
 All of this is guesswork, and a wrong guess costs only time. See ``dives``.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter

@@ -13,8 +13,6 @@ the source also follows the read, and one that precedes the read also precedes t
 together with real-time order, until nothing new follows. A cycle refutes the history. Otherwise the search decides it.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -8,8 +8,6 @@ explain a later reply, and those that another one reaches by a few operations, w
 keeps them few even if many operations have an unknown outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations
 from typing import TypeAlias

@@ -3,8 +3,6 @@
 A plain tuple equals both ``Free(1)`` and ``Held(1)``, so it can stand for neither, and is a third state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable
 
 from linearizability.values import ByContent

@@ -14,8 +14,6 @@ coin flip has the states ``(False, True)``), so it is rejected only in these cas
 * Every step of the order found returns such a pair, and reading them as ``(ok, state)`` forbids that order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 

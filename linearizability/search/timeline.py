@@ -1,7 +1,5 @@
 """Prepares a partition for the default engine: the operations that are open at each return."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import filterfalse

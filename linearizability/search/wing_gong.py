@@ -17,8 +17,6 @@ that has not taken effect, so the furthest return that it reaches is the first t
 This engine uses none of the optimizations of ``just_in_time``, so that each can test the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 

@@ -4,8 +4,6 @@ The replay checks the definition of linearizability directly, with the model's `
 every ok operation appears once, no operation appears twice, real-time order is respected, and every reply is legal.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any

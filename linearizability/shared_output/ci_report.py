@@ -4,8 +4,6 @@ In JUnit, ``invalid`` is a failure and ``unknown`` is an error, never a skipped 
 passing. Names and reasons may quote user data, so both formats escape them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Repeats a command's result after a long explanation, so that the last screen says what happened."""
 
-from __future__ import annotations
-
 import math
 import os
 

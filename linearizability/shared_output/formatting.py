@@ -5,8 +5,6 @@ reorder or break text; ``escaped`` also makes it safe in HTML and SVG; ``script_
 element. Widths are in columns, not characters: East Asian wide characters and emoji take two.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import re

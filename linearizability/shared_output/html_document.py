@@ -4,8 +4,6 @@ A saved page is one self-contained file. Its content security policy allows only
 access, so even an escaping bug could do no harm. The bytes do not depend on the clock, paths or hash order.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

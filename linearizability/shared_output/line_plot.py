@@ -3,8 +3,6 @@
 Each line has its own marker shape and a name, so that nothing depends on color alone.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The colors refer to variables in ``base.css``, so that SVG and canvas drawings a
 conveyed by color alone: labels, shapes or patterns show the same information.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 FIRST_HUE = 25

@@ -4,8 +4,6 @@ A phase announces itself once, with a function that measures how far it has got.
 times a second, so no loop of the checker has to count or read a clock. Without a terminal there is no thread.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

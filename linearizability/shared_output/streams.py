@@ -5,8 +5,6 @@ also retries the write at exit, which would replace the exit code. Characters th
 as escapes.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

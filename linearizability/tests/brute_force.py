@@ -4,8 +4,6 @@ It tries every order that respects real time, with and without each uncertain op
 It skips only a repeat of the same remaining operations from the same state.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Any

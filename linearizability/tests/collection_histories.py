@@ -5,8 +5,6 @@ instants often coincide. Some operations lose their answers, and half of these n
 one or two answers are exchanged or replaced.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Hashable
 from dataclasses import replace

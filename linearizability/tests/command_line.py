@@ -1,7 +1,5 @@
 """Inputs and types for the tests of the ``check`` command."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

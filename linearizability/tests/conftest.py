@@ -1,7 +1,5 @@
 """Fixtures for the tests of the ``check`` command."""
 
-from __future__ import annotations
-
 import pytest
 import typer
 from typer.testing import CliRunner, Result

@@ -4,8 +4,6 @@ The files keep their own licenses, so they are not in this repository. They go t
 ``TELEGRAFT_CORPORA`` names. The exit code is 3 if a file cannot be fetched.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -8,8 +8,6 @@ are replaced by others that the model could have given, and some outcomes are fo
 valid.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Writes the same records in each layout that the formats read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import partial

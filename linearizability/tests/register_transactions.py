@@ -1,7 +1,5 @@
 """Generates histories of concurrent transactions on registers, and damages them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Helpers that many tests of the checker share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

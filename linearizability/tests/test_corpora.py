@@ -1,7 +1,5 @@
 """Checks published histories against their known verdicts. A test is skipped without its files; see ``corpora.py``."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import Verdict, check

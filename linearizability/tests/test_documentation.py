@@ -1,7 +1,5 @@
 """Runs the examples in the user guide and the README, and checks their tables of models and formats."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

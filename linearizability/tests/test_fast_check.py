@@ -1,7 +1,5 @@
 """Tests how the checker uses the results of a model's fast checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests deadlines, memory caps and round-robin turns with a fake clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests transformations of a history that must preserve its verdict, or may change it in only one direction."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests the fixture in a separate pytest run: which tests pass, which fail, and with what message."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

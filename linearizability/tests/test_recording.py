@@ -1,7 +1,5 @@
 """Tests recording and checking concurrent calls from threads and tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading

@@ -1,7 +1,5 @@
 """Tests the text timeline, whose columns show the real-time order of operations."""
 
-from __future__ import annotations
-
 from linearizability import Operation, Outcome
 from linearizability.history import UNKNOWN
 from linearizability.recording import MAX_TIMELINE_OPERATIONS, _draw_timeline

@@ -1,7 +1,5 @@
 """A history does not pass if the system answered no read, or accepted none of many updates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

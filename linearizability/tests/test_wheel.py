@@ -1,7 +1,5 @@
 """The package is a standalone distribution that depends only on the standard library."""
 
-from __future__ import annotations
-
 import ast
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the guide's port of a Porcupine model."""
 
-from __future__ import annotations
-
 import random
 import runpy
 import sys

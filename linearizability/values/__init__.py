@@ -11,8 +11,6 @@
 distinguish 1 from 1.0 or a list from a tuple.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -6,8 +6,6 @@ two equal values need such keys. It skips the parts that they share, which in tw
 The model checker shares this module, so it imports nothing else of this package.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Set

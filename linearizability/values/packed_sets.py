@@ -5,8 +5,6 @@ takes about 50 bytes for each, and a mask takes one bit. Sets are packed only in
 uses with built-in models. A user's code always gets real frozen sets.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from collections.abc import Set as AbstractSet

@@ -18,8 +18,6 @@ reply: the search has explained every earlier reply, and the refutation needs no
 The built-in logs do not define the two hooks, because their own monitor also takes replies that only bound a length.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

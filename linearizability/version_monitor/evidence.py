@@ -13,8 +13,6 @@ The conflicting replies are tried in all of these states. A test says nothing ab
 the evidence has a *gap* unless ``step`` has allowed each of them, or several of the same kind.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from itertools import islice, product

@@ -4,8 +4,6 @@ A mismatch turns the hooks off for the whole check, and becomes a warning. It is
 need them, and a model may have methods of these names for another purpose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from operator import index

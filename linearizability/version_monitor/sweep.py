@@ -14,8 +14,6 @@ linearization, and some orders that are none. It can refute a history, but not a
 A stretch in which k of n lost calls took effect, and no reply showed the contents, still has up to n ** k states.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Hashable, Iterator, Mapping, Sequence

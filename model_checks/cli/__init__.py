@@ -1,7 +1,5 @@
 """The ``telegraft model`` command: model checking, counterexamples and conformance checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ClassVar
 

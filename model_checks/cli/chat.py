@@ -1,7 +1,5 @@
 """The command that checks the chat state machine against its specification: ``chat``."""
 
-from __future__ import annotations
-
 import json
 from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated

@@ -3,8 +3,6 @@
 The first Ctrl-C ends the search like a deadline and reports the partial result; a second one aborts the command.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

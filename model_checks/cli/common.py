@@ -4,8 +4,6 @@ Exit code 1 means a violation, but Python and typer also use it for exceptions a
 exits with 2 and an internal error with 3 (unknown). With ``--json``, a ``CommandError`` still prints an object.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

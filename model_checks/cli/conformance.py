@@ -1,7 +1,5 @@
 """The commands that check the implementation against the specification: ``cover``, ``trace`` and ``contracts``."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """``telegraft model explore``: serves the state browser, for stepping through a specification by hand."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -1,7 +1,5 @@
 """``telegraft model mutants``: checks that each bug injected into the specification violates its property."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -1,7 +1,5 @@
 """``telegraft model trace --model``: checks the logs of a user's program, and writes the reports."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

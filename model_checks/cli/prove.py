@@ -1,7 +1,5 @@
 """``telegraft model prove``: the safety proof, and the check that the Raft models refine the proved protocol."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Annotated, NamedTuple

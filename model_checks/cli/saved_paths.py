@@ -1,7 +1,5 @@
 """The commands for saved paths, ``replay`` and ``why``, and the loading and saving of paths for other commands."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

@@ -13,8 +13,6 @@ So are the chunks of deleted files, but only until the state machine reports tha
 ``telegraft.model_checks.conformance.chat_rules`` chooses the commands for ``telegraft model chat``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import sqlite3

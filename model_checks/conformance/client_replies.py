@@ -15,8 +15,6 @@ After every step, ``check_responses`` verifies that each response answers an ope
 Whether a refusal has a cause is a matter of ``telegraft.spec.raft.obligations.refusals``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, TypeAlias

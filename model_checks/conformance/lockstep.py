@@ -9,8 +9,6 @@ Its cost is linear in the run, so it can always be on.
 A mismatch raises ``NotRefined``, which names the event, the expected action, and the failed guard or first difference.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ One deviation is deliberate: in raft.tla a stale message may lower commitIndex o
 ``raft_tla.Constants.monotonic_commit`` takes the maximum instead; a test shows that refinement fails without it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@ They depend on what it has found:
     less than that, as an earlier one (a rollback)      Forget, Rebase; the event ``Forgot`` must follow
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ Timers, flow control, refusals and single snapshot chunks are not part of a serv
 are compared with ``telegraft.spec.raft.obligations``. Here, each chunk stands for the whole of its snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@
 decides which action each step of a core corresponds to.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -15,8 +15,6 @@ down. Delay, loss, duplication and reordering need no actions, because any messa
     Forgot                          Reincarnate
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field

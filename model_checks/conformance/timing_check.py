@@ -3,8 +3,6 @@
 It needs only what a trace records, so simulated cores and real nodes are held to the same rules.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

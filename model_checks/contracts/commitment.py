@@ -1,7 +1,5 @@
 """Contract for the leader's commit rule."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft.leader import Leader

@@ -5,8 +5,6 @@ well: integers, booleans and fixed-length tuples. Avoid symbolic dict keys, sets
 between symbols.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from importlib import import_module

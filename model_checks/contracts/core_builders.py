@@ -1,7 +1,5 @@
 """Builds Raft cores and logs for contracts directly from a few numbers, without exchanging messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from telegraft.impl.raft.configuration import initial_configuration

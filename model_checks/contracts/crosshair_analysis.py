@@ -8,8 +8,6 @@ the internals of the release that ``constraints.txt`` pins. Budgets are in CPU t
 verdicts.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable
@@ -139,7 +137,7 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
 
 def _conditions(predicate: Callable[..., bool]) -> tuple[Conditions | None, str]:
     """Return the parsed contract, or None and the reason."""
-    parameters = inspect.signature(predicate, eval_str=True).parameters.values()
+    parameters = inspect.signature(predicate).parameters.values()
     if any(parameter.annotation not in PARAMETER_TYPES for parameter in parameters):
         return None, "its parameters are not all ints, bools or lists of ints"
     with condition_parser([AnalysisKind.PEP316]) as parser:

@@ -1,7 +1,5 @@
 """Contract for the durable prefix of the log under overwrites and delayed fsyncs."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.log import RaftLog
 from telegraft.model_checks.contracts.contract import bug, contract
 from telegraft.model_checks.contracts.core_builders import base, entries, spec_log

@@ -1,7 +1,5 @@
 """Contracts for granting and counting votes, and for the election timeout."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft.core import Core

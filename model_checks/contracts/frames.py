@@ -1,7 +1,5 @@
 """Contracts for the length of write-ahead log frames. Their contents are too complex for symbolic execution."""
 
-from __future__ import annotations
-
 from telegraft.impl.storage import codec
 from telegraft.impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_FRAME_BYTES
 from telegraft.model_checks.contracts.contract import bug, contract

@@ -1,7 +1,5 @@
 """Contracts for Snowflake ids and log time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

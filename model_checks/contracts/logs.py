@@ -5,8 +5,6 @@ and appends in bulk, and searches for conflicts term by term. Logs here have up 
 terms, as in every Raft log.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.raft.configuration import encode_configuration
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.events import Receive

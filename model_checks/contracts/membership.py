@@ -1,7 +1,5 @@
 """Contract for joint-consensus membership changes."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft import configuration as implementation
 from telegraft.impl.raft.messages import Configuration, Member
 from telegraft.model_checks.contracts.contract import bug, contract

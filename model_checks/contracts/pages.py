@@ -1,7 +1,5 @@
 """Contract for message pagination."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Contracts for quorums, which the specification computes by counting and the core by sorting."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft import quorum

@@ -1,7 +1,5 @@
 """Contracts for linearizable reads: ReadIndex rounds, leases and follower reads."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.events import Read, Receive, Tick
 from telegraft.impl.raft.leader import Leader
 from telegraft.impl.raft.messages import AppendEntriesResponse

@@ -1,7 +1,5 @@
 """Contracts for the ``next`` and ``match`` indexes that a leader keeps for each follower."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft.chunk_schedule import ChunkSchedule

@@ -4,8 +4,6 @@ The core has no sessions, so the specification's rule is compared with its defin
 instead, which ``conformance.chat_lockstep`` checks.
 """
 
-from __future__ import annotations
-
 from telegraft.model_checks.contracts.contract import bug, contract
 from telegraft.spec.raft import rules
 from telegraft.spec.raft.state import Command, Entry, Machine

@@ -1,7 +1,5 @@
 """Contracts for installing snapshots and for appends that overlap one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft.events import ChunkStored, Receive

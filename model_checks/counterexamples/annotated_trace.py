@@ -4,8 +4,6 @@ The text, the HTML page and the state browser only lay out this trace. The same 
 process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any

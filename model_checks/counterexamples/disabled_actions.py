@@ -4,8 +4,6 @@ An action that was never enabled has to be built from its text, following an exa
 from the path, the actions enabled along it, and a short search from the initial states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, NamedTuple

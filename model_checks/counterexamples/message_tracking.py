@@ -5,8 +5,6 @@ the oldest arrives first. A message that is received but stays in flight counts 
 specifications that receive in several steps or never remove messages.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any

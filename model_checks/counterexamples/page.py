@@ -4,8 +4,6 @@ The page is complete without JavaScript; the script only adds stepping by keys a
 specification is escaped.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable, Sequence

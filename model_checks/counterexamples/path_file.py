@@ -8,8 +8,6 @@ Actions are looked up by text among the enabled ones. Nothing in a file is execu
 value classes are constructed from it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable

@@ -6,8 +6,6 @@ satisfied afterward, and the loop is fair. On a finite path such a property is s
 is violated by a fair loop through a state in which it is false, and is open on every finite path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from inspect import unwrap

@@ -8,8 +8,6 @@ measured; labels are truncated to a number of monospaced columns.
 All text is escaped here. A page that shows a diagram includes ``style()``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import NamedTuple

@@ -12,8 +12,6 @@ A specification may implement any method of ``NarrationHooks``. For the others, 
     missed          the first sentence of the property's docstring, with the offending servers
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum

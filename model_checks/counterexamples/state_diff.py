@@ -5,8 +5,6 @@ and suffix are skipped and the rest counts as deleted or inserted. A tuple of sc
 is one change. Positions count from 1, as in the Raft paper and TLA+.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Set
 from enum import StrEnum
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ The output does not depend on the terminal width. The parameter name ``trace`` i
 ``_failure_sentence`` and ``_counterexample_lines`` are for ``telegraft model check``, and are not part of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Describes a trace as a sequence diagram, with a lane for each server. ``page.how_to_read`` explains the symbols."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

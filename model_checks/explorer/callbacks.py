@@ -5,8 +5,6 @@ hold. Other values keep Python's meaning, as in ``state.leader and state.leader.
 state, such as a leader's name or a queue of bits.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Iterator, Mapping, ValuesView
 from dataclasses import fields, is_dataclass

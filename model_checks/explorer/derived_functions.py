@@ -3,8 +3,6 @@
 A search uses the groups themselves. Everything else that takes a model follows single steps, and calls these functions.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 from types import ModuleType

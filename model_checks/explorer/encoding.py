@@ -4,8 +4,6 @@ A fingerprint stands for its state, so its encoding must be exact. A choice amon
 repeatable, and must not fail, because the search accepts any hashable value.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta

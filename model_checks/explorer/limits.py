@@ -1,7 +1,5 @@
 """Limits that end a search early, and progress reports while it runs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

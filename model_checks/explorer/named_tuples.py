@@ -8,8 +8,6 @@ Python has no hook for comparisons, so ``watching`` lends the classes an ``__eq_
 concerns only the user's classes, and of these only the ones that have as many fields as another.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

@@ -11,8 +11,6 @@ The text also identifies a value: path files store digests of state texts, and a
 code; only the value classes in the specification's ``Vocabulary`` can be constructed.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import dataclasses

@@ -6,8 +6,6 @@ every ``Sometimes``, decided every liveness property and found neither a violati
 that cuts steps at them can still be exhaustive. The invariants also apply to those steps; see ``beyond_bounds``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Shows what any object holds at the moment, even if it is mutable or has cycles."""
 
-from __future__ import annotations
-
 import inspect
 from collections import deque
 from collections.abc import Iterator, Mapping, Set

@@ -8,8 +8,6 @@ explorer cache steps (see ``compiled_steps``). ``within`` must then depend on si
 orbit. The extensions affect speed, not verdicts; the audit compares them with the five plain functions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Protocol, runtime_checkable
 

@@ -5,8 +5,6 @@ should wrap the original function and change its input or output rather than cop
 refactoring. Bugs that need a copy are left to mutation testing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

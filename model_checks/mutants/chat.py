@@ -1,7 +1,5 @@
 """Bugs injected into the chat specification, ``telegraft.spec.chat``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.model_checks.mutants import Bug, Original, Replacement, wrap

@@ -5,8 +5,6 @@ bug of this kind was reported (``project#issue``) or fixed (``project@commit``).
 in ``impl/raft/tests/traces`` rejects it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Names and descriptions of the bugs for ``telegraft demo --bug NAME``, importable without loading a node."""
 
-from __future__ import annotations
-
 IN_SESSIONS = ("late-log-out", "heard-after-log-out", "kept-chat")
 """Bugs that only show in runs where clients log in and delete chats."""
 

@@ -13,8 +13,6 @@ Conditions that only test the model's features are not guards.
 A test classifies all others (``docs/internals/mutation.md``).
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

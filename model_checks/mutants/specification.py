@@ -4,8 +4,6 @@ Every safety and liveness property of ``telegraft.spec.raft.correctness_properti
 Most bugs wrap a rule with ``change_after`` or ``change_before``. Forked search workers inherit the injected bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -3,8 +3,6 @@
 ``model_checks/mutants/tests/test_storage.py`` finds each by crashing at every operation or corrupting files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any

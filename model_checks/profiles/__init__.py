@@ -1,7 +1,5 @@
 """Profiles: named models, each a specification with two sizes and the bounds that the command line may set."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

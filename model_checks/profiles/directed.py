@@ -3,8 +3,6 @@
 ``telegraft.spec.raft.prefix`` explains the scripts. ``docs/internals/mutation.md`` says how these models are tested.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.constants import Constants, Features
 
 

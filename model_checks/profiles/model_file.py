@@ -1,7 +1,5 @@
 """Presents a user's model file as a profile."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from telegraft.model_checks.explorer.notation import standard_fields_of

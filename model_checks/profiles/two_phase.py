@@ -7,8 +7,6 @@ for 3, 5 and 7 managers.
 Source: J. Gray, L. Lamport, Consensus on Transaction Commit, ACM TODS 31(1), 2006; names as in its TwoPhase module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import permutations as orders
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ The solver only proposes one. It counts if it also fails when the protocol runs 
 invariants but need not be reachable: then the protocol may be safe, and an invariant is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,8 +1,6 @@
 """Evaluates the protocol's facts in Python, for all arguments from a finite set of values."""
 
-from __future__ import annotations
-
-import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, TypeAlias
@@ -42,7 +40,7 @@ def sample_universe() -> Universe:
 
 def violations(fact: Fact, universe: Universe) -> Iterator[dict[str, Any]]:
     """Yield the arguments for which the fact is false."""
-    sorts = inspect.get_annotations(fact.holds)
+    sorts = get_annotations(fact.holds, format=Format.STRING)
     del sorts["return"]
     for arguments in product(*(universe[sort] for sort in sorts.values())):
         if not fact.holds(*arguments):

@@ -5,8 +5,6 @@ states. Instead, each state keeps the protocol state of the first path that reac
 those that leave the bounds, but not after every history.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@
 3. After any action from such a state, the invariants hold again.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

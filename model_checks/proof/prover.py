@@ -1,7 +1,5 @@
 """Checks the proof of ``telegraft.spec.raft_protocol``: tests its axioms, and gives each obligation to the solver."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import z3

@@ -10,8 +10,6 @@ Each incarnation is a server of its own in the protocol. One that has forgotten 
 Lease reads, sessions and the contents of snapshots have no counterpart in the protocol.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress

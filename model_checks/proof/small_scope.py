@@ -4,8 +4,6 @@ In a proof, the primitives mean only what the axioms say, so a model could have 
 Here they have their real meaning, which makes each model a state that the protocol can run from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache, cached_property
 from itertools import product

@@ -1,7 +1,5 @@
 """Runs Z3 so that its answer depends only on the formulas and a seed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -6,12 +6,11 @@ table is a function from formulas to a formula, and an assignment wraps it in an
 The proof trusts this module. It therefore raises ``Untranslatable`` for all syntax that it does not know.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import inspect
 import textwrap
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import pairwise
@@ -128,21 +127,27 @@ def syntax_tree(function: Callable[..., Any]) -> ast.FunctionDef:
     return definition
 
 
+@cache
+def annotations_of(function: Callable[..., Any]) -> dict[str, str]:
+    """Return the annotations as written. Their values would not tell the sorts apart, since several are integers."""
+    return get_annotations(function, format=Format.STRING)
+
+
 def parameter_sorts(function: Callable[..., Any]) -> dict[str, Any]:
     """Return the sort of each parameter, except the state."""
-    annotations = inspect.get_annotations(function)
+    annotations = annotations_of(function)
     return {name: SORTS[sort] for name, sort in annotations.items() if name != "return" and sort != "State"}
 
 
 @cache
 def primitive_symbol(function: Callable[..., Any]) -> Any:
-    sorts = (SORTS[sort] for sort in inspect.get_annotations(function).values())
+    sorts = (SORTS[sort] for sort in annotations_of(function).values())
     return z3.Function(function.__name__, *sorts)
 
 
 def translate(function: Callable[..., Any], state: SymbolicState, arguments: Sequence[Formula]) -> Formula:
     """Return the formula of a statement, or run an action on ``state``. The state is not among the ``arguments``."""
-    if "State" in inspect.get_annotations(function).values():
+    if "State" in annotations_of(function).values():
         arguments = (state, *arguments)
     return Frame(function, arguments, state).run()
 
@@ -160,7 +165,7 @@ class Frame:
         self.definition = syntax_tree(function)
         self.names = dict(zip((each.arg for each in self.definition.args.args), arguments, strict=True))
         self.target = target
-        self.is_action = inspect.get_annotations(function)["return"] == "None"
+        self.is_action = annotations_of(function)["return"] == "None"
 
     def run(self) -> Formula:
         for statement in self.definition.body:

@@ -11,8 +11,6 @@ restarts with any prefix of its applied entries.
 ``DRIFT``; simulations with leases must use it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable

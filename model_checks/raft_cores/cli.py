@@ -3,8 +3,6 @@
 Exit codes: 0 valid, 1 an invariant is violated, 2 usage error, 3 the run crashed.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

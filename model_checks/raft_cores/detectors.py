@@ -5,8 +5,6 @@ gives a copy of a core an input from another history, or starts a core from a di
 The inputs lie on both sides of each boundary of the log, and the run continues unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from functools import partial

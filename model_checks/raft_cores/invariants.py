@@ -46,8 +46,6 @@ forever. ``lost_disks`` keeps the entries that it had made durable, since the cl
 acknowledgements.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ A failing run prints the command that replays its seed, with every action and th
     .venv/bin/python -m telegraft.model_checks.raft_cores.lockstep SEED --nodes 5 --kind membership
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The state machine's state is a hash chain over the applied entries. A snapshot is that state, checksummed and padded.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ The ``invariants`` are checked after every step, and a failure raises ``Violatio
 for replay.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

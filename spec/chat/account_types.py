@@ -1,7 +1,5 @@
 """State, commands, queries and responses for accounts. ``account_rules`` defines their meaning."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from telegraft.spec.chat import chats as chat

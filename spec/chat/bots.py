@@ -9,8 +9,6 @@ A webhook ends for good when its creator leaves its chat or is removed from it.
 A ``Message`` does not hold its label. Wherever it appears, also as a quote, it is shown with ``chats.bot_of``.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat.account_types import Reply, Session, State
 from telegraft.spec.chat.types import Chat, Rejected, Send, SendAsBot

@@ -53,8 +53,6 @@ If the leader saw its clock jump forward, the correction *skips* to the new time
 """
 
 # ruff: noqa: F405 (mypy checks the names that ``types`` defines)
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TypeAlias, assert_never
 

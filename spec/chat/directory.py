@@ -4,8 +4,6 @@ Any user may list the *open* chats, which are neither private nor direct, and le
 user may also list the users whose accounts are not closed, and the administrators.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias, assert_never
 
 from telegraft.spec.chat import chats as chat

@@ -3,8 +3,6 @@
 ``BeginUpload``, ``SendFiles`` and ``UploadBegun`` are defined in ``types``, beside the stored responses that hold them.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from telegraft.spec.chat.types import BeginUpload as BeginUpload

@@ -27,8 +27,6 @@ A ``Message`` does not hold its files. Wherever it appears, it is shown with ``f
 a deleted item of a timeline. Names, like texts, are cleaned before they reach these rules, and are never empty.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from telegraft.spec.chat import chats as chat

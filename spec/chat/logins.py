@@ -8,8 +8,6 @@ Without an administrator, that leaves only a claim. The state itself admits anyo
 administrator nor a chat, as old logs and trusting nodes need, so this is the node's check too.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import service
 from telegraft.spec.chat.account_types import Command, Reply, State
 

@@ -4,8 +4,6 @@ Each member chooses a *level* per chat. A message is judged by the text that it 
 A user outside a chat is notified only of a pending invitation, and never of a text.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat.chats import BROADCAST_NAMES, content_of, is_deleted, is_direct, is_own
 from telegraft.spec.chat.subscriptions import visible
 from telegraft.spec.chat.texts.mentions import names_in

@@ -33,8 +33,6 @@ Before ``RULES_V6``, in addition:
 The oldest entries also lack a step limit. They delete a chat, or scan for a user's texts, in batches of a fixed size.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from telegraft.spec.chat import bots, service

@@ -11,8 +11,6 @@ A behavior may begin under the rules of earlier releases and then upgrade, so th
 old log entries can leave behind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache
 from itertools import permutations, product

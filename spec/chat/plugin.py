@@ -9,8 +9,6 @@ It must depend only on its arguments, because each replica calls it independentl
 - A query changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 

@@ -4,8 +4,6 @@ A user *gives* a spelling of a reaction if an odd number of the user's undeleted
 reaction takes it back. Spellings that differ only in variation selectors, as keyboards do, count as one reaction.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import Counter

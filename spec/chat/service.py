@@ -4,8 +4,6 @@ It is total: a command that cannot be executed returns ``Rejected(reason, as_of)
 frozensets, so they are hashable, comparable and suitable for symbolic execution.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import bots, directory, files
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import user_views as personal

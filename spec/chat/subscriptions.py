@@ -10,8 +10,6 @@ other member. A former member receives only the message that ended its membershi
 Rejoining starts over from the new join.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.spec.chat.chats import affected_members, departing_user

@@ -12,8 +12,6 @@ time.
 *Read markers.* Only items are ever unread (``telegraft.spec.chat.unread``), so a marker at the newest item leaves none.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """State, commands, queries and responses of the chat service. ``telegraft.spec.chat.chats`` gives their meaning."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 # --- contents of a chat ----------------------------------------------------------------------------------------

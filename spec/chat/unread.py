@@ -8,8 +8,6 @@ text or reply are searched. This lowers a count only if the member has since wri
 moving the marker, which spans tens of thousands of messages. The messages of the member's own bots always count.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import chats as chat
 
 SEGMENT_LENGTH = 128

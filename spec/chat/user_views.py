@@ -20,8 +20,6 @@ messages around a search hit or a reply's target without the rest of the log, so
 ``telegraft.spec.chat.timeline`` also applies deletions and reactions.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias, assert_never
 
 from telegraft.spec.chat import chats as chat

@@ -3,8 +3,6 @@
 It states no rules. It selects those of ``chats`` or of ``old_rules``, because a history may come from any release.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TypeAlias
 

@@ -19,8 +19,6 @@ server (``telegraft.spec.raft.server_actions``, built on ``telegraft.spec.raft.r
 as which message arrives. ``telegraft.spec.raft.constants`` has a flag for each feature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from telegraft.spec.language import Property

@@ -11,8 +11,6 @@ empty one. ``from_cluster`` gives the state that corresponds to a state of the c
 appends that correspond to a step. The chat service (``telegraft.spec.chat``) is such a log with other commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

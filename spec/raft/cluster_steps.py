@@ -5,8 +5,6 @@ guard of ``telegraft.spec.raft.server_actions`` fails. The history records what 
 remembers: who was elected, which entries were committed, and which read was served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from telegraft.spec.raft.constants import Constants

@@ -4,8 +4,6 @@ The two depend on each other. A configuration is a log entry, in force as soon a
 servers must store an entry to commit it. When a joint configuration is committed, the leader appends the final one.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.rules import (
     all_members,
     apply_entries,

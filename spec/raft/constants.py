@@ -4,8 +4,6 @@ Every feature is a flag, off by default. With all flags off, the specification i
 model enables only the features it tests, so that it stays small. States beyond the bounds are not part of the model.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.spec.raft.state import Configuration, Id

@@ -15,8 +15,6 @@ pipelining (or a leader may resend one entry forever). Fairness alone cannot pre
 required from any state on *once timeouts are timely* (``timely``; paper 5.6).
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Hashable, Iterator
 from typing import TypeAlias

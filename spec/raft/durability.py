@@ -5,8 +5,6 @@ The disk of a server is a sequence of images: the durable one, then one for each
 waited for them. A crash leaves the durable image or any later one.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.commitment import advance_commit_index
 from telegraft.spec.raft.elections import count_votes
 from telegraft.spec.raft.rules import apply_entries

@@ -4,8 +4,6 @@ Without leases there are no clocks, and an election timeout may occur at any tim
 determines its election timeout.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.commitment import advance_commit_index, append, is_counted_member, is_from_named_incarnation
 from telegraft.spec.raft.constants import Constants
 from telegraft.spec.raft.reads import start_round

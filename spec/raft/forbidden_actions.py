@@ -5,8 +5,6 @@ follower may append, or that a snapshot may hold uncommitted entries. Conformanc
 when they ask whether a step of the implementation is allowed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from telegraft.spec.language import Disabled, no_violations

@@ -11,8 +11,6 @@ a server.
 A server that loses only a snapshot has broken no promise, and stays the same incarnation (``rebase``).
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.rules import apply_entries, last_term
 from telegraft.spec.raft.state import NOBODY, Id, Image, Log, Machine, Server
 from telegraft.spec.raft.step_builder import Step, follow, require

@@ -15,8 +15,6 @@ An entry is printed as its term and value, ``2:x``. Entries that the server know
 action that is not enabled raises ``Disabled`` with the reason.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from telegraft.spec import raft

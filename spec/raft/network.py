@@ -7,8 +7,6 @@ The network is a tuple of messages in canonical order, so that equivalent states
 ``reordering``, and otherwise sorted by link and in sending order within each link.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from telegraft.spec.raft.constants import Constants

@@ -12,8 +12,6 @@ specification to a state near one, and explores every behavior from there. Steps
 In a script any server may stand for election, any message may be lost, and no bound applies.
 """
 
-from __future__ import annotations
-
 from ast import literal_eval
 from collections.abc import Iterator
 from itertools import pairwise

@@ -5,8 +5,6 @@ is answered at this index once a quorum has answered the round. Rounds are numbe
 all earlier rounds. With leases servers have clocks, which a ``Tick`` advances.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.commitment import has_committed
 from telegraft.spec.raft.rules import quorum_index
 from telegraft.spec.raft.state import LEADER, Read

@@ -6,8 +6,6 @@ one entry earlier. A response waits until the entries it acknowledges are durabl
 with the index that is durable at that time.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.commitment import (
     advance_commit_index,
     append,

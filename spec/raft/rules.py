@@ -5,8 +5,6 @@ each with the implementation (``telegraft model contracts``). They follow the pa
 where the implementation sorts and slices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from telegraft.spec.raft.state import (

@@ -6,8 +6,6 @@ candidate becomes leader in the action that counts the deciding vote. (raft.tla 
 action here as a sequence of them.) The rules are in the imported modules, by topic, with references to the paper.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.spec.raft import commitment, durability, elections, incarnations, reads, replication, snapshots

@@ -1,7 +1,5 @@
 """Situations that a model of Raft must reach, so that its properties do not hold vacuously."""
 
-from __future__ import annotations
-
 from telegraft.spec.language import Sometimes, SometimesStep
 from telegraft.spec.raft.constants import Constants
 from telegraft.spec.raft.correctness_properties import (

@@ -6,8 +6,6 @@ entries that the leader has dropped, the leader sends its snapshot. The snapshot
 is complete on disk (``Store``) before it replaces the start of the log.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.raft.commitment import recipients
 from telegraft.spec.raft.replication import accept_leader
 from telegraft.spec.raft.rules import apply_entries, log_is_ok, replaced_members, term_at

@@ -8,8 +8,6 @@ all elections. The history serves the properties. No action depends on it, excep
 were committed when it was requested, and that it limits the state with which a server can restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, NamedTuple, TypeAlias
 

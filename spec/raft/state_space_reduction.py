@@ -6,8 +6,6 @@ one for the network. A group reads and writes only some parts, so a model checke
 model distinguishes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any

@@ -9,8 +9,6 @@ until an ``Fsync`` makes it durable. Appends may be sent earlier (dissertation 1
 and a candidate its own vote, only once they are durable.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from telegraft.spec.language import Disabled

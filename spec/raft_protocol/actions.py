@@ -1,7 +1,5 @@
 """The steps of the protocol. Any action may happen at any time, with any arguments that pass its guards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.spec.raft.step_builder import require

@@ -1,7 +1,5 @@
 """The inductive invariants: they hold initially, and if all hold before an action, all hold after it."""
 
-from __future__ import annotations
-
 from telegraft.spec.raft_protocol.notation import basic_fact, fact, implies
 from telegraft.spec.raft_protocol.state import (
     State,

@@ -5,8 +5,6 @@ configuration that the other one replaced. A replaced configuration is committed
 completeness depend on each other. Two nested inductions, over terms and over logs, prove both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.spec.raft_protocol import actions, invariants, values

@@ -6,8 +6,6 @@ lookups, calls, and ``all`` or ``any`` over a group or over a whole sort (``s.se
 The annotation of a parameter names its sort. The translator refuses everything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import ModuleType
 from typing import Any, NamedTuple, TypeAlias, TypeVar

@@ -5,8 +5,6 @@ network either: a request, vote or acknowledgement is recorded for good, and any
 repeatedly or never. That covers the delay, duplication, reordering and loss of messages.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The safety properties. They hold in every reachable state, for any number of servers, terms, entries and changes."""
 
-from __future__ import annotations
-
 from telegraft.spec.raft_protocol import invariants, lemmas
 from telegraft.spec.raft_protocol.notation import fact, implies, use
 from telegraft.spec.raft_protocol.state import State, is_quorum

@@ -6,8 +6,6 @@ The protocol has no indexes. It identifies an entry with the log that ends with 
 The axioms are trusted. None is about Raft: they describe numbers, sequences and sets, and tests evaluate them.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from telegraft.spec.raft.rules import configuration_index, configuration_of, incarnation_in

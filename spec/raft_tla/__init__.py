@@ -15,8 +15,6 @@ twice. ``monotonic_commit`` is the only deviation from the original; see ``state
 Source: D. Ongaro, raft.tla (2014), https://github.com/ongardie/raft.tla; section numbers refer to his dissertation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from telegraft.spec.language import Disabled, EachPair, EachServer, Property, Sometimes

@@ -8,8 +8,6 @@ removing a conflicting entry and appending an entry are separate steps. All of t
 the step that answers or drops it removes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeAlias
 

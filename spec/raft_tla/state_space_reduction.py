@@ -1,7 +1,5 @@
 """Support for fast exploration of raft.tla: dead variables, state decomposition, and symmetry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import permutations as orders
 from typing import Any, NamedTuple

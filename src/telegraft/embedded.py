@@ -3,8 +3,6 @@
 See ``telegraft manual embedding/library``. The implementation is in ``telegraft.impl.embedded``.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

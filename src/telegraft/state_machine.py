@@ -12,8 +12,6 @@
 Commands are atomic: one that raises has no effect. This module needs only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -7,8 +7,6 @@ From format 9 on, the release needs the extra ``push``. The runs need Linux with
 replaces what is recorded already.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 Nodes 2 and 3 end with each feature both in a snapshot and in the log after it. Node 1's snapshot is the backup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from concurrent.futures import ThreadPoolExecutor

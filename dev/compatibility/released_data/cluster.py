@@ -1,7 +1,5 @@
 """Runs three chat nodes of any release, in directories that hold no path of this machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -3,8 +3,6 @@
 Any release may run it, so it uses only the public API. Recorded logs are replayed with it, so its rules never change.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

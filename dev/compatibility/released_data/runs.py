@@ -1,7 +1,5 @@
 """Has a release record short runs: a valid one of the chat, an invalid one of a service, and one with ``load``."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

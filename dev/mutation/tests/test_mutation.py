@@ -84,8 +84,6 @@ def test_mutant_ids_survive_moved_lines_and_changes_to_other_functions():
 
 def test_each_block_of_a_function_is_marked():
     source = b'''"""Words."""
-from __future__ import annotations
-
 def f(a):
     """Words."""
     if a:

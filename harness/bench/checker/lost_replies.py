@@ -3,8 +3,6 @@
 Each figure counts the histories that are decided within ``DEADLINE_S`` of CPU time, without an explanation.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Iterator, Sequence

@@ -8,8 +8,6 @@ The chat's history is checked alone, without the replay of a run's ``requests.js
     figure_table(list(figures(rows))).print()
 """
 
-from __future__ import annotations
-
 import json
 import math
 import statistics

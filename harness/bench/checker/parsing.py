@@ -1,7 +1,5 @@
 """Benchmarks the CPU time to parse a history: JSON Lines relative to ``json.loads``, and EDN relative to JSON Lines."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 import time

@@ -13,8 +13,6 @@ integers, and the value -1 means that the collection was empty. The kinds have t
     set     insert, remove, contains; the value is followed by the result, 1 or 0
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from functools import partial

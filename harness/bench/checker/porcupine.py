@@ -37,8 +37,6 @@ has its result as the value. After ``fail``, it had no effect. After ``info``, w
 take effect at any later time, or never. Porcupine's own tests have parsers and models for the first two kinds of files.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -10,8 +10,6 @@ The chat's figures cover only the search of a history in memory. The check of a 
     time telegraft check runs/latest
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

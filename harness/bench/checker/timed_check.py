@@ -4,8 +4,6 @@ Those take longer than many checks, and would hide their ratios. The command imp
 the process checks a short history before the measured one.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import math

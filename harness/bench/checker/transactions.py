@@ -3,8 +3,6 @@
 Each check is a whole run of the command in a new process, including the reading of its file.
 """
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 from collections.abc import Iterator

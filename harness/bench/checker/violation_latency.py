@@ -6,8 +6,6 @@
 call, which shows that the instant of the wrong response has passed. The delay runs from then until the process exits.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import subprocess

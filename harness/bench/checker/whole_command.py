@@ -4,8 +4,6 @@ The times include starting Python, reading the file, choosing the model and expl
 same files, and uses all cores. Every run must give the expected verdicts.
 """
 
-from __future__ import annotations
-
 import re
 import statistics
 import tempfile

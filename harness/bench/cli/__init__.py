@@ -7,8 +7,6 @@ Exit codes: 0 if the results were measured, whether or not they meet their targe
 usage errors.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import typer

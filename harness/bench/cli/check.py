@@ -1,7 +1,5 @@
 """``telegraft bench check``: measures the history checker."""
 
-from __future__ import annotations
-
 import enum
 import os
 from contextlib import suppress

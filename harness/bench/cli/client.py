@@ -1,7 +1,5 @@
 """``telegraft bench client``: measures the CPU time of the Python clients."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``telegraft bench compare``: compares two saved results of ``bench load``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """``telegraft bench core``: measures the Raft core, the log, snapshots and failover."""
 
-from __future__ import annotations
-
 import sqlite3
 import tempfile
 from pathlib import Path

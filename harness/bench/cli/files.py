@@ -1,7 +1,5 @@
 """``telegraft bench files``: measures a cluster that stores many files."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

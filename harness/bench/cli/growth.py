@@ -1,7 +1,5 @@
 """``telegraft bench growth``: measures a cluster as its history grows."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from contextlib import redirect_stdout

@@ -1,7 +1,5 @@
 """``telegraft bench harness``: measures the rate that the fault harness reaches."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

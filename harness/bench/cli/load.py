@@ -1,7 +1,5 @@
 """``telegraft bench load``: measures a running or temporary cluster under load."""
 
-from __future__ import annotations
-
 import shlex
 import tempfile
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``telegraft bench model``: measures the model checker."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The options that several benchmarks share, with their limits and validation."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated

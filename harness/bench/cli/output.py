@@ -1,7 +1,5 @@
 """Prints the progress, results and errors of the benchmarks."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """``telegraft bench peers``: compares Telegraft with etcd and PySyncObj, also over slow links."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from contextlib import suppress

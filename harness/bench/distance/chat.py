@@ -1,7 +1,5 @@
 """Telegraft as a subject of the measurements. Measured requests are plain HTTP, so no retry hides a refusal."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Lets the systems take turns at each distance, and puts their figures side by side."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import product

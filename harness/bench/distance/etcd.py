@@ -1,7 +1,5 @@
 """etcd as a subject of the measurements. Measured requests use gRPC, as etcd's own clients do."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

@@ -5,8 +5,6 @@ in the way that its workload names: from the log, or from a snapshot. The latter
 only a short log. etcd's snapshot includes the free pages of its database, so compare the ratios, not the seconds.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 import time

@@ -8,8 +8,6 @@ share the cores with the nodes. ``telegraft.harness.cluster.network.wire`` has t
 the queue.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping

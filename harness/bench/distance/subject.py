@@ -1,7 +1,5 @@
 """Defines what the measurements need from a system. Clients are beside their node: they bypass the proxies."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence

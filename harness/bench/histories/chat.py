@@ -5,8 +5,6 @@ never leave, and occasionally join, leave or list. Finally, each chat is read in
 one object per message.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

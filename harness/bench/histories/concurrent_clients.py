@@ -6,8 +6,6 @@ calls lose their response: half of those take effect, and the client continues u
 a call may also take effect *late*, after its client has moved on.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

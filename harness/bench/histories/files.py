@@ -5,8 +5,6 @@
 Benchmarks run this as a process, because the peak RSS of their other children starts at their own.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ Their semantics are written independently of the checker's models, so a generate
 bug in one of the two.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Generates correct histories in which many updates time out together, for plain models of one's own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any, Literal, NamedTuple

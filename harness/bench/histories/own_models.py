@@ -4,8 +4,6 @@ The order of their updates shows in every later state, so calls without a reply 
 models have only ``init`` and ``step``. Their subclasses add the hooks that the checker recommends when it gives up.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import replace

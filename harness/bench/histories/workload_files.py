@@ -1,7 +1,5 @@
 """Writes histories of the models' workloads to files, in a child process for the reason that ``files`` gives."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 The workloads are ordinary, but do not favor the checker: values are UUIDs, amounts vary, and a map has one hot key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from operator import itemgetter
 from random import Random

@@ -4,8 +4,6 @@ Setup uses the harness's own calls, so that a recorder can be inserted. If the c
 users share a few accounts, because nodes rate-limit logins per address and password hashing is slow.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

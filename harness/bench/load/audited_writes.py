@@ -1,7 +1,5 @@
 """A workload of browsers and webhooks that remembers what was acknowledged, to compare it with the chats."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The web UI's requests as Chromium sends them, and workloads that each repeat one of its writes."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from itertools import count

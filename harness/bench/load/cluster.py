@@ -1,7 +1,5 @@
 """Finds or starts the cluster under load, and reads its nodes' counters from ``/metrics``."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import tempfile

@@ -4,8 +4,6 @@ A codec frames requests that are already encoded, and matches responses to them.
 what a load needs. gRPC still costs the generator more than HTTP/1.1, because a call takes several frames.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterable, Mapping

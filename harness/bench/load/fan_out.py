@@ -5,8 +5,6 @@ until the last subscriber has the last message, and each message counts once per
 and only counts events; its CPU time is measured, because it can be the bottleneck.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import ssl

@@ -14,8 +14,6 @@ success. The loop also measures its own CPU time, its lag and its run-queue wait
 distort the results.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import selectors

@@ -1,7 +1,5 @@
 """Encodes and decodes Protocol Buffers fields, and makes single gRPC calls of any size."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 It runs in a process of its own, so that it does not delay the generator that measures the other user.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -5,8 +5,6 @@ appends the body to a replicated list, and PySyncObj's thread responds once it i
 whether this node is the leader.
 """
 
-from __future__ import annotations
-
 import contextlib
 import selectors
 import socket

@@ -1,7 +1,5 @@
 """The workloads of ``telegraft bench load`` by name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from telegraft.harness.bench.load import browser, team, workloads

@@ -1,7 +1,5 @@
 """Formats load results as terminal tables, as a comparison of two reports, and as an HTML page with plots."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

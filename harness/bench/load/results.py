@@ -3,8 +3,6 @@
 None stands for a counter that a node did not report.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime

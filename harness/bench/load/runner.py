@@ -8,8 +8,6 @@ nodes, and the work that a load leaves behind, such as indexing, is charged to t
 becomes due in between is reported, but not charged, because it depends on how long the other turns take.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime, timedelta

@@ -5,8 +5,6 @@ new key. It keeps its defaults: writes are synced by a majority, and reads are l
 others, responds before its memory-mapped journal is synced, and has no linearizable reads.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import secrets

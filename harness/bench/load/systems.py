@@ -1,7 +1,5 @@
 """The clusters that loads run on, and the accounting of their resources during a turn."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A comparison is a ratio of medians, and shows the range of the ratios within eac
 target, if either side had errors or changed its leader.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter

@@ -15,8 +15,6 @@ It differs from the UI in two ways, so that it also runs on earlier releases. It
 the UI uses only where its WebSocket is refused. And it does not ask on each return whether registration is open.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import insort
 from collections import deque

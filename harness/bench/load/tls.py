@@ -4,8 +4,6 @@
 splits a response into several records, as etcd does, would therefore lose more CPU time to the generator than another.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from typing import Any

@@ -1,7 +1,5 @@
 """The chat workloads of ``telegraft bench load``. To add one, write its class and list it in ``registry``."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """The core and log benchmarks measure real work, and results are compared with their targets."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The comparison with TLC: the model derived from raft.tla, parsing TLC's output, and missing inputs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The benchmark of snapshots: what it measures really happens, on a state that is small."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

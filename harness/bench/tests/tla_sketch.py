@@ -1,7 +1,5 @@
 """A small stand-in for the TLA+ specification of Raft."""
 
-from __future__ import annotations
-
 SKETCH = r"""---- MODULE raft ----
 EXTENDS Naturals, FiniteSets, Sequences, TLC
 VARIABLE messages

@@ -11,8 +11,6 @@ runs/campaign/20260801T120000Z-1/
 Runs count in order of completion, not of seeds, so that a stalled run cannot hide another's violation.
 """
 
-from __future__ import annotations
-
 import math
 import shlex
 import shutil

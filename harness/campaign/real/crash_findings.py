@@ -1,7 +1,5 @@
 """Collects the findings of crash images from a campaign's runs, each once."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Implements the commands that run and shrink campaigns of real runs. ``harness/cli`` declares their options."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Defines the table that says how much of each family a campaign has tried, and with which result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Literal
 

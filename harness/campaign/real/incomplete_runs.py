@@ -3,8 +3,6 @@
 Both are unknown. When ``--minutes`` tries every family, only the latter makes the campaign unknown.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.remarks import HARNESS_RUN, Doubt

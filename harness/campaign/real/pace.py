@@ -1,7 +1,5 @@
 """Learns from finished runs how long the next ones take, and how many the machine can execute at a time."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from statistics import mean, median

@@ -1,7 +1,5 @@
 """Executes each real run in a process of its own, which takes its nodes with it however it ends."""
 
-from __future__ import annotations
-
 import io
 import math
 import resource

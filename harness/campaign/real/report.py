@@ -1,7 +1,5 @@
 """Presents a campaign of real runs, as text and as report.html, with links to the reports of its runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ A kind is a code. The catch-all codes hold several kinds. Such warnings are of o
 runs, and differ only in numbers and in parentheses, which list examples.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -8,8 +8,6 @@ The order and the shares follow ``docs/faults/track_record.md``. Nearly all of i
 crash images or a power loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Any

@@ -4,8 +4,6 @@ No seed has fewer clients or a lower rate than a single run, so none lacks pinne
 Each part has a generator of its own, so fixing one does not change the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

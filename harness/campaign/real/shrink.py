@@ -9,8 +9,6 @@ candidate that is not much less reliable than the most reliable one. Choosing it
 reported rate comes from fresh runs.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing

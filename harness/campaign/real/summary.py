@@ -1,7 +1,5 @@
 """Defines the result of a campaign of real runs, which is the content of its verdict.json."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import msgspec

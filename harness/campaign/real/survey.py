@@ -5,8 +5,6 @@ A search of crash images keeps a core busy for minutes, whereas other runs mostl
 half of the cores.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence

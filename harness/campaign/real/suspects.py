@@ -1,7 +1,5 @@
 """Reads from the history of an invalid run what its faults did, and which of them came just before the violation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

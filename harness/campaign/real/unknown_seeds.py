@@ -1,7 +1,5 @@
 """Decides which seeds of a campaign are unknown for the same cause, so that the cause is shown once."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

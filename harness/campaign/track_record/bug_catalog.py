@@ -10,8 +10,6 @@ violation is a miss. ``processing-stopped`` matches a hang, but not single lost 
 matched as ``STATE ANOMALY after LAST_CALL: REASON``. A pattern that begins with "!" must match nothing.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -15,8 +15,6 @@ The first word of a name, such as etcd, selects all bugs that have it.
 Exit codes: 0 most campaigns found each bug, and every control is valid; 1 a control is invalid; 3 otherwise.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs ``telegraft harness run`` as a user would, in a process of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

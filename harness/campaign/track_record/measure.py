@@ -7,8 +7,6 @@ A control goes on even after a violation, which may have another cause than the 
 A campaign or a control that is the same for several bugs runs only once.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -7,8 +7,6 @@ Users and chats are recorded in the history. The messages are not, because the c
 megabytes. Instead, ``audit`` reads the chats back and detects missing, altered, duplicated and unsent messages.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ The tasks use only what an operator has: processes, config files and the admin A
 sets a deadline and reads the most recent error from ``last_error``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tomllib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Parameters of ``telegraft harness day``, the scripted test of operator tasks under load."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import ClassVar

@@ -7,8 +7,6 @@ Each phase reports its longest gap between successful writes. Under constant loa
 unavailable.
 """
 
-from __future__ import annotations
-
 import functools
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A phase ends when the cluster is healthy again: every member is up, follows one 
 exceeds its time limit fails the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Creates the demo's chat for guests, and restarts the nodes after the verdict so that guests can keep chatting."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The web UI asks its node for ``faults.json``. During a run the guests' proxies a
 (``Link.interceptor``). TLS runs do not display faults, because the proxies cannot decrypt traffic.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

@@ -50,8 +50,6 @@ too many to try them all. But a lookup does not depend on any chat. So the *proj
 guess, and keeps calls 1 and 5. No order explains those two, so the whole history is invalid: a stale read.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.chat.oracle.model import ChatModel
 from telegraft.harness.chat.oracle.wording import ANOMALIES
 

@@ -8,8 +8,6 @@ log.
 Each chat is a log, and so is the user directory, whose entries are represented as messages of the kind ``user``.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Any, NamedTuple, TypeAlias, TypeGuard

@@ -4,8 +4,6 @@ The replay says that a history is invalid, but one wrong id can stop it at an in
 or three replies say what a reader wants to know: that a write was lost, a message duplicated, or a read stale.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Tells which users and chats a creation without a reply may have made, from the lookups and lists that show them."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

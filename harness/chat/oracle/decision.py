@@ -1,7 +1,5 @@
 """Decides a chat history: by a sweep if possible, and else by a search. Today's rules are tried before older ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple

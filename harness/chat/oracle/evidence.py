@@ -4,8 +4,6 @@ This knows no rule of the chat. It only reads the ids and positions in replies, 
 and name a violation (``conflicts``).
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -14,8 +14,6 @@ That lookup rules out the rules of other releases, and the newest that remain co
 newer at any point, as in a rolling upgrade, but never older.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections import defaultdict

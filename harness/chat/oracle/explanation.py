@@ -4,8 +4,6 @@ This names the violations that no two replies show by themselves (see ``conflict
 earlier state is stale. Any other is named by how it differs from the right one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple

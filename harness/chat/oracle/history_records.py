@@ -5,8 +5,6 @@ An operation has the input ``(f, request)`` and the output ``reply``. Their fiel
 ``HistoryError``. A well-formed reply of the wrong type is decoded normally, and the check reports it as a violation.
 """
 
-from __future__ import annotations
-
 import re
 import typing
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ position 2 can lie before or after id 30, so it is placed after it: ``Hole(befor
 chats had counted the hole but not the entry with id 30, it would be placed before that.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -5,8 +5,6 @@ chats and messages that a command names, and its changes are stored in versioned
 comes from the specification. The tests compare both with those on its whole state.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Immutable linked lists, newest item first. Versions of a list share their older items."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TypeAlias, TypeVar
 

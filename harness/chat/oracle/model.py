@@ -4,8 +4,6 @@ A run ends by reading every chat, which shows what the calls without a reply did
 wrong reply after many such calls can be *unknown*, with that reply as the suspect.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from copy import copy

@@ -5,8 +5,6 @@ the number of users. So the other logs in which the sweep had to guess are left 
 count as equal. If the history is invalid even then, it is invalid. This never shows that a history is valid.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

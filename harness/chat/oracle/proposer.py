@@ -12,8 +12,6 @@ stuck, it tries other writes in the last few. If that fails too, the general sea
 prefix.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import deque

@@ -7,8 +7,6 @@ forgets which of them go together. Only a write that appends narrows them, so ot
 If a history is invalid even then, it is invalid. This never shows that a history is valid.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace

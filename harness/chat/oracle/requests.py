@@ -8,8 +8,6 @@ happened.
 A hint only narrows the orders to try. None excuses a reply.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from bisect import bisect_left, bisect_right

@@ -1,7 +1,5 @@
 """Defines the state of the chat's model, and how the search tells two states apart."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from hashlib import blake2b

@@ -4,8 +4,6 @@ Ids only grow, and entries keep their positions. So a step is also refused if it
 or puts another entry in that one's place. That prunes the search, and accepts nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import cast
 

@@ -4,8 +4,6 @@ The dictionaries hold one version at a time. Every other version has the changes
 opening it applies those (Baker's rerooting, 1978). So a step costs only what it changes, forward and backward.
 """
 
-from __future__ import annotations
-
 from typing import Any, TypeAlias
 
 _ABSENT = object()

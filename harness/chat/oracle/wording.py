@@ -1,7 +1,5 @@
 """Names the anomalies of a chat history, and describes its calls. Times are seconds on the history's clock."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 It follows ``docs/chat/http_api.md`` and shares no code with the server's, so it also checks parsing and encoding.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -4,8 +4,6 @@ Some types have no request of their own: ``FindAccount`` counts verified passwor
 first response to a token. ``CorrectClock`` occurs only with ``--faults clock-step --targets all``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, get_args
 

@@ -1,7 +1,5 @@
 """Describes commands, and the difference between two responses, in a few words."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

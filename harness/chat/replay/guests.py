@@ -11,8 +11,6 @@ that guests changed, and its entry in chat lists; the users whom they registered
 about a name that they took; and the calls by and about a user whose account they closed, with that user's chats.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Apart from the writes of guests, only the entries that nodes add by themselves n
 correct the clock, expire uploads, or keep sessions and log time current. Those of earlier releases also require logins.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from contextlib import suppress

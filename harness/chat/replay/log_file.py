@@ -4,8 +4,6 @@ Nodes compact their logs, so each copies every entry to a file outside its data 
 (``telegraft.harness.chat.node_main``). Whatever a client can have seen is therefore in at least one copy.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress

@@ -22,8 +22,6 @@ no floor, and raises none.
 This check would reject a cluster that is linearizable only in another order than that of its log.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence

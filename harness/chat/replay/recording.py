@@ -1,7 +1,5 @@
 """Collects during a real run what ``run_check`` needs afterward."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """Records each HTTP request of a real run's clients, retries included, with its response and its interval."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Completes the verdict on a run's history with the check of the requests and the log that are stored beside it."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

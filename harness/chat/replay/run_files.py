@@ -8,8 +8,6 @@ are replaced by stand-ins that are equal exactly if the originals are. Uploads a
 digests.
 """
 
-from __future__ import annotations
-
 import hashlib
 import zlib
 from base64 import b64decode, b64encode

@@ -1,7 +1,5 @@
 """Replays a log on the specification, and keeps the reply to each command and the state at each index."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from itertools import chain

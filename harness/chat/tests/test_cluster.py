@@ -1,7 +1,5 @@
 """Nodes as real processes, with a stand-in for the node: start, kill, pause, stop, and ends that nobody asked for."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

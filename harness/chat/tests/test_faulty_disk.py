@@ -1,7 +1,5 @@
 """A real disk that is full, slow or hung on command: what fails then, what does not, and when it ends."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from pathlib import Path

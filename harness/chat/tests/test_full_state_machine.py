@@ -1,7 +1,5 @@
 """The state machine of a node whose disk the harness has made full."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from random import Random

@@ -1,7 +1,5 @@
 """The observer derives leaders and leader changes from the nodes' statuses."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

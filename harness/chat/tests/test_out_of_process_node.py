@@ -1,7 +1,5 @@
 """A node whose state machine has a process of its own: which one it is, and what the fault ``kill`` does to it."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import tomllib

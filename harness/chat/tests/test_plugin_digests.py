@@ -1,7 +1,5 @@
 """A program that is not deterministic is named with its first difference, even if all nodes have forgotten that."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 

@@ -1,7 +1,5 @@
 """The key-value workload detects an incorrect state machine plug-in, and its runs have their own kind."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -4,8 +4,6 @@ It rejects a corrupted trace of the same run, and the trace of a node that forge
 ever observe.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

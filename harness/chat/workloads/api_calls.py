@@ -4,8 +4,6 @@ Subscriptions, cluster operations and plug-ins have workloads of their own. A ne
 ``scenarios`` then makes the call in every real run, and needs new steps only if it is always rejected there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from io import BytesIO

@@ -20,8 +20,6 @@ Every text is unique, so a message can be traced to the operation that wrote it.
 ``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping

@@ -7,8 +7,6 @@ Each lane starts at a different node. Even lanes follow the leader; odd lanes st
 some clients always exercise forwarding. An operation that names a node uses a client pinned to it.
 """
 
-from __future__ import annotations
-
 import random
 import ssl
 from collections.abc import Awaitable, Callable, Sequence

@@ -8,8 +8,6 @@ the history ends, because many responses include the user count. A node is pause
 probed first on resuming, before it learns of the deletion.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress

@@ -1,7 +1,5 @@
 """Makes the contents of the workloads' files, and transfers files in ways for which the client has no method."""
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lets an API accept the workloads' push subscriptions, although its node has no key and therefore sends nothing."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 from telegraft.impl.chat.push.settings import PushSettings

@@ -3,8 +3,6 @@
 These requests are not in the history. ``telegraft.harness.chat.replay`` checks their responses.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from dataclasses import dataclass, field

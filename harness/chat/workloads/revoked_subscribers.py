@@ -6,8 +6,6 @@ It then resumes from its position in a new session, and ``telegraft.harness.chat
 messages.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import suppress

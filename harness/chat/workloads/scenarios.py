@@ -6,8 +6,6 @@ response. The scenarios run concurrently and repeatedly, with the same three use
 first round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

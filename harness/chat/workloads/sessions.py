@@ -10,8 +10,6 @@ Once every node requires a login (``require_login``, before any fault), clients 
 The rule depends only on real-time order, so it needs no search: ``SessionLog`` records every end and use.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Defines what a side check of the chat has seen, as evidence for its violation."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -8,8 +8,6 @@ delivered to a non-member. A user who left a chat while disconnected receives on
 (``telegraft.spec.chat.subscriptions``).
 """
 
-from __future__ import annotations
-
 import random
 import ssl
 from bisect import bisect_right

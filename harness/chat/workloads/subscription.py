@@ -4,8 +4,6 @@ It speaks the protocols itself, because the client library hides what the checks
 positions and end reasons that the node sent, and when the client was waiting for data.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field

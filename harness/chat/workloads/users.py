@@ -6,8 +6,6 @@ rest: subscriptions, which must deliver each message once and nothing after a re
 without a token, and the headers of plain HTTP requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 

@@ -6,8 +6,6 @@ objects that exist, and may be out of date. A simulation checks each of their re
 module checks only the plain requests, for which there is none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ The client library cannot check that: it uses server-sent events, which have no 
 Its key and mask are fixed, where wsproto's are random, so that a simulation repeats its bytes.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Judges a run's actions: each must have succeeded, and one that removes files may explain a loss."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from telegraft.harness.checks.check import Check, Found

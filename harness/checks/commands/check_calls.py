@@ -1,7 +1,5 @@
 """Says what one call of a file's ``check`` shows, and whether a fault can explain its failure."""
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

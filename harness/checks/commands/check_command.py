@@ -10,8 +10,6 @@ The command reaches all nodes at their direct addresses. No link fault affects i
 that of the load, or for the application's use of a tier.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import ExitStack, suppress

@@ -1,7 +1,5 @@
 """Quotes outputs around the places where they differ, so that no two that differ look alike."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ One sample in which all agree suffices, since a system may never rest for long. 
 something that it has not printed before in the same wait. Only a difference without any progress is a violation.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from dataclasses import dataclass, field

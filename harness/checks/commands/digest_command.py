@@ -9,8 +9,6 @@ also asked during the workload, until it prints something else.
 A member that may exit, such as one with damaged files, is left out. The command reaches the nodes as ``check`` does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack
 from itertools import cycle

@@ -1,7 +1,5 @@
 """Runs the copier of the family ``double-request``, and tells the verdict which requests it has doubled."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import ExitStack

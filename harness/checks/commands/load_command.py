@@ -4,8 +4,6 @@ Its first call runs alone. A script that cannot work then ends the run at once, 
 fixtures does not race with its copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It reads a ``StepRequest`` from standard input, and prints a ``StepCheck``.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections import deque

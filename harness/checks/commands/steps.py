@@ -5,8 +5,6 @@ may have lost one line, at that moment. An impossible step is only a doubt if su
 damaged or overwritten log, one that was written through a buffer, and a mistake in the model are doubts too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path

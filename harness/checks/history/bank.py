@@ -3,8 +3,6 @@
 A read that preceded the last account would have another total than the rest, so those reads stay out of the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import ExitStack, aclosing
 from pathlib import Path

@@ -4,8 +4,6 @@ Many libraries then reconnect and send the request again, so a correct server ap
 because a test of idempotency keys does the same on purpose.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Collection

@@ -3,8 +3,6 @@
 The checker cannot do that, because it does not know that each add has a digit of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from pathlib import Path
 

@@ -7,8 +7,6 @@ and they need a pattern to recognize that mistake. So the clients go on until th
 failed control, and for as long as any check says that it may still find an excuse.
 """
 
-from __future__ import annotations
-
 import trio
 
 from telegraft.harness.checks.check import Check, Context, Found

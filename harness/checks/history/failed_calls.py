@@ -1,7 +1,5 @@
 """Names refused or unreadable replies, and the most common error of each operation that never succeeded."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from pathlib import Path

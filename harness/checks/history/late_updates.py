@@ -1,7 +1,5 @@
 """Excuses the updates that a system with stale reads lacks at the end, if they may only be late."""
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Check, Context, Found
 from telegraft.harness.checks.setup.tiers import Tiers
 from telegraft.harness.verdict import doubts

@@ -1,7 +1,5 @@
 """Counts the acknowledged writes that an invalid history has lost, and names the faults that may have erased them."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import Counter, defaultdict

@@ -4,8 +4,6 @@ An add that a read has shown, and that is missing later, was lost. If many adds 
 processing has stopped. Any other may be lost, or may still be in its queue.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import pairwise

@@ -8,8 +8,6 @@ Correct systems fail some calls by design, so these are no failures:
 - In a user's own workload, any refusal or timeout, such as that of a lock which another client holds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

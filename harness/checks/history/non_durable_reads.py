@@ -7,8 +7,6 @@ The reads that saw such a value are left out, and the history is checked again. 
 wrong with it.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 from collections.abc import Collection, Sequence

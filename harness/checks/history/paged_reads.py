@@ -1,7 +1,5 @@
 """Notices reads that return only one page of a set, which looks like lost writes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tests whether a method of an adapter deletes data."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ updates together, and then pause for the control. It is judged as if their outco
 blamed for a race among them.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

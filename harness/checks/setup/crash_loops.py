@@ -4,8 +4,6 @@ A node stays up if one start lasts long, or keeps sending data for a while. So a
 jobs, but not before its first.
 """
 
-from __future__ import annotations
-
 import math
 
 import trio

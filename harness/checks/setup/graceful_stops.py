@@ -4,8 +4,6 @@ A launcher is a command without TCP sockets. Its servers are the processes that 
 signal. So neither the helpers of a server nor a script's ``sleep`` cause a warning.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.warnings import OtherWarning, ServerKilled

@@ -3,8 +3,6 @@
 The test comes last, because an earlier write would create files that count as those of the first start.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Check, Context, Found
 from telegraft.harness.checks.setup.canary import data_survives
 from telegraft.harness.checks.setup.initial_data import EmptyKeys

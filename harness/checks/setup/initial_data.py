@@ -6,8 +6,6 @@ value too, the service returns one for any key. These reads stay out of the hist
 Refusing such a service instead would hide every real violation until the user has moved the data.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Mapping

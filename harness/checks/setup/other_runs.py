@@ -4,8 +4,6 @@ A run claims a name with a shared lock on one byte of that file. That needs no f
 and the claims of a run end with it. Where the file cannot be locked, no other run is seen.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

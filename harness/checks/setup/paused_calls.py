@@ -5,8 +5,6 @@ server, or the server itself. The calls that begin during a pause tell them apar
 an update before the pause ends.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Checks that the traffic of nodes and clients went through the links that faults affect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import cast
 

@@ -4,8 +4,6 @@ A bug shows in some reads. A wrong route, a missing ``reply`` or an ignored key 
 the start. If the replies shift after a timeout, nearly all are wrong too, but the first ones are right.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter, defaultdict

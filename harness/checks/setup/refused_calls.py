@@ -4,8 +4,6 @@ A node's exit names its refused calls itself, and ``telegraft.harness.run.failed
 blames a restart.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.cluster.tracer.system_calls.refused_calls import ADVICE
 from telegraft.harness.message import joined

@@ -1,7 +1,5 @@
 """Checks that the client program or [http] of a TOML file reaches the nodes, and reports what they answered."""
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Found, ServiceCheck
 from telegraft.harness.checks.history_calls import operations_at
 from telegraft.harness.systems.service.replies import READS

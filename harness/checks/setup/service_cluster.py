@@ -1,7 +1,5 @@
 """Warns of what is suspicious in a TOML file, and of nodes that do not act like one cluster."""
 
-from __future__ import annotations
-
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.verdict import doubts, warnings

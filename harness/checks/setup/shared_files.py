@@ -12,8 +12,6 @@ began after a fault, or if the nodes do not replicate their data. Where nodes ca
 the files that they hold open. The nodes must then show by their traffic that they replicate.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -4,8 +4,6 @@ A typical cause is a database whose socket is in /tmp: every node binds that pat
 The server's end of a connection belongs to the client's network namespace, and has the socket's name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from itertools import permutations

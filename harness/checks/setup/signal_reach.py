@@ -11,8 +11,6 @@ The sockets of a process are hidden if it has another user or is exiting. If a n
 foreign only if another process is seen to hold it, or if it outlives a kill.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ Such a run only asks whether the harness can start the nodes and whether each no
 operation of each kind is then enough for ``valid``.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping

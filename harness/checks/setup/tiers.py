@@ -1,7 +1,5 @@
 """Finds what a run with tiers has not tested: tiers that nothing uses, and kills and links that it has left out."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from itertools import product
 

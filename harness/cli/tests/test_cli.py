@@ -1,7 +1,5 @@
 """Usage errors of the harness commands, and their messages."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds and removes files below a folder whose symbolic links must not be followed on the host."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Reads and unpacks container images: archives of ``docker save``, and OCI layouts as folders or archives."""
 
-from __future__ import annotations
-
 import os
 import platform
 import tarfile

@@ -1,7 +1,5 @@
 """Reads the tar files and folders in which images are shipped, within limits."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

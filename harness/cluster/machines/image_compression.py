@@ -1,7 +1,5 @@
 """Recognizes and undoes the compression of an image's archive or layer."""
 
-from __future__ import annotations
-
 import gzip
 import re
 import tarfile

@@ -4,8 +4,6 @@ A node has only one user, so that user owns everything, can read every file and 
 named pipes, extended attributes and the setuid and setgid bits are left out.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import tarfile

@@ -1,7 +1,5 @@
 """What a node keeps through its restarts, if it has a network of its own."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

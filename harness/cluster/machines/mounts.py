@@ -1,7 +1,5 @@
 """The mounts from which a node's root is built, in a mount namespace of its own. All functions raise ``OSError``."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

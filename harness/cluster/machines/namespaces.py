@@ -1,7 +1,5 @@
 """Wraps the system calls for Linux namespaces and mounts. All functions raise ``OSError``."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from enum import IntFlag

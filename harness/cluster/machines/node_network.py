@@ -4,8 +4,6 @@ The kernel outlives a power loss. It would go on closing the node's connections,
 node restarts in a new namespace, which knows none of them, as after a boot.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 

@@ -3,8 +3,6 @@
 The volume ``/var/lib/store`` is the folder ``var/lib/store`` of the node's directory. The tracer relies on that.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

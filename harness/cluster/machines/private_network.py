@@ -4,8 +4,6 @@ Nothing here has a name in the host's namespaces, so all of it ends with the las
 this module prints why it cannot work on this host, if there is a reason.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

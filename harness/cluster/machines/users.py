@@ -1,7 +1,5 @@
 """Looks up the one user as which a node runs."""
 
-from __future__ import annotations
-
 import grp
 import pwd
 from contextlib import suppress

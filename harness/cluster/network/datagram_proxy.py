@@ -9,8 +9,6 @@ A datagram to a declared port travels forward on the link to that port. A datagr
 travels backward on the link to the port that replies.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import time

@@ -3,8 +3,6 @@
 Each call of a ``trio.SocketStream`` takes at least one turn of trio's scheduler, which costs more than the system call.
 """
 
-from __future__ import annotations
-
 import trio
 
 from telegraft.impl.runtime.sockets.direct_socket import direct_socket

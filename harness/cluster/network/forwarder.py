@@ -21,8 +21,6 @@ acknowledgment had been lost. Idle clients and other nodes get no such help.
 Only IPv4 unicast is forwarded, and only among the nodes and the harness.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections import deque

@@ -1,7 +1,5 @@
 """Reads HTTP/1 from the data that a link's tap sees. The streams themselves are never changed."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

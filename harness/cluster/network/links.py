@@ -7,8 +7,6 @@ closes both paths, so a one-way partition is a single ordered pair. Faults betwe
 A fault affects all ports, or only those named in its ``ports``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager

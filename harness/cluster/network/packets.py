@@ -1,7 +1,5 @@
 """The addresses of a run's private network, and the few things that the forwarder does with IPv4 and TCP headers."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

@@ -7,8 +7,6 @@ abstract Unix socket that is named after it. Such names have the same scope as p
 Another program may still take a port before the node binds it; the caller then retries with other ports.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import socket

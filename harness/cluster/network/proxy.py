@@ -15,8 +15,6 @@ A link can answer some requests in place of its target (``interceptor``), even w
 callback sees each chunk; clients wait for a response before their next request, so every request begins a chunk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import math

@@ -4,8 +4,6 @@ TCP sockets are queried through sock_diag(7). The fallback, /proc/net/tcp, takes
 closed. /proc/net/udp is short, and is always read.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

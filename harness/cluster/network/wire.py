@@ -5,8 +5,6 @@ bandwidth, and each arrives after the delay. Many are in flight at once, so the 
 A sender that is faster than the wire, or than its receiver, has to wait. No packet is lost.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A fake node process that prints its ready line and waits, or misbehaves as its argument specifies."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -8,8 +8,6 @@ up all members of a cluster, and takes seconds to try, so a member has fewer tak
 ``cuts`` makes sure that an image is steady. If a node with mapped files gives none, all its threads are stopped.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Container, Hashable, Iterator

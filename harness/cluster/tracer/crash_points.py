@@ -4,8 +4,6 @@ Nearly all such calls are syncs of one log, so a randomly chosen call would hard
 grouped by kind and file, and a crash point first selects a group.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import Annotated, Literal, NamedTuple

@@ -11,8 +11,6 @@ An image of one member beside its running peers would take only that member back
 need not survive.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import struct

@@ -1,7 +1,5 @@
 """Finds what an adapter or a fault has changed in a node's directory between a plain kill and the next start."""
 
-from __future__ import annotations
-
 import stat
 import time
 

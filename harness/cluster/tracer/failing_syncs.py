@@ -1,7 +1,5 @@
 """Decides which of a node's syncs fail."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Translates a node's system calls into the writes and syncs that ``PowerLoss`` tracks."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Mapping, Sequence

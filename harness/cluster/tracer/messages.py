@@ -1,7 +1,5 @@
 """Defines the requests of the harness to a node's tracer process, and their reply."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path

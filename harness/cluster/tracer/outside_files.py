@@ -10,8 +10,6 @@ It counts without a read if the node has synced no file at all. A new file also 
 directory, but ``stat`` is no read. Changes of modes and times, and reflinks, are not traced.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -13,8 +13,6 @@
   few calls after a rename are places of their own whichever thread makes them, unless they have become routine.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import defaultdict

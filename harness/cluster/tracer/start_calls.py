@@ -4,8 +4,6 @@ Only calls on the node's directory count, since an interpreter makes hundreds el
 its kind. Its error admits a failure: ENOENT would be a lie, after which a store may rightly start empty.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from errno import EIO, EMFILE, ENOMEM, ENOSPC

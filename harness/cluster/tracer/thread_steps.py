@@ -4,8 +4,6 @@ A *step* is one call of a thread. It is *open* until that thread makes another c
 file. The second case keeps together the work of a program that moves between threads, as in Go or Node.js.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter, deque
 from collections.abc import Container, Mapping

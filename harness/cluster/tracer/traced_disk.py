@@ -4,8 +4,6 @@ This is the harness's side. The work is done by a process for each node
 (``telegraft.harness.cluster.tracer.tracer_main``).
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

@@ -4,8 +4,6 @@ A sync is held after the kernel has executed it, before the program learns the r
 is released without an error. Slow and hung disks hold syncs, and so does a crash point that has been reached.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

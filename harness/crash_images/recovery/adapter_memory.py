@@ -6,8 +6,6 @@ of their modules, and the objects of the adapter's own classes. A library's obje
 mappings, parts of those, or caches of ``functools``: a connection pool must not get back a socket that it has closed.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections import deque

@@ -14,8 +14,6 @@ can be started late, which any cluster must survive.
 With a ``digest``, the members are compared last. A difference is an error like others, which must outlast the patience.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

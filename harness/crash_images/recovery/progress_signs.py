@@ -8,8 +8,6 @@ of these still needs memory or CPU time.
 Every rule errs towards progress, which only leaves a run unknown.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -12,8 +12,6 @@ A cluster always gets new programs. It takes longer to start than they do, and i
 has seen later updates than they have.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.crash_images.recovery.adapter_memory import AdapterMemory
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import System

@@ -11,8 +11,6 @@ The caller must know that the member has served before, and that only a crash ha
 control, since a command that works only once or a client that cannot reconnect gives the same evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from pathlib import Path

@@ -7,8 +7,6 @@ healthy, and answer with errors for all of ``patience_s``. Timeouts never count,
 ``telegraft.harness.crash_images.recovery.cluster_recovery`` adds the rules for several nodes that depend on each other.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterable

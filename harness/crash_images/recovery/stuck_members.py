@@ -12,8 +12,6 @@ Each start of a control gets only a part of ``patience_s``, so a system that nee
 restarted nodes are not traced, and nothing here enters the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import partial

@@ -6,8 +6,6 @@ PID namespace ends with the script, and with it every process that a member has 
 from Docker. A single node with a network of its own is started as a cluster of one.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -4,8 +4,6 @@ The script uses the host's network, so it is only for a node that did so in its 
 ``telegraft.harness.crash_images.reproduction.cluster_script`` starts all others.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Derives from a run how its node, or its whole cluster, is started on a crash image without the harness."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 

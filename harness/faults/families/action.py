@@ -6,8 +6,6 @@ With ``while_down``, the steps are ``run`` if there is one, a graceful stop, ``w
 Two calls of one action never overlap, and a call is ended soon after its member was killed.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Lets an adapter declare faults of its own, such as a membership change or a compaction, and runs them as families."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext

@@ -9,8 +9,6 @@ round trips, and the reply whose loss matters is often the last, such as that to
 each call would end at its first. So between tiers, each connection first gets a few more replies.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Hashable

@@ -7,8 +7,6 @@ semaphores, message queues, ``clock_nanosleep``, ``timerfd``, and futexes throug
 program, C code that waits until a time of day is early or late by the step.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
 
 STEPS_S = (60, -60, 2, -2, 3600, -3600)

@@ -7,8 +7,6 @@ The seed selects the file and the byte, and long runs of zeros are skipped. Repl
 draws, which hit the same byte if the files are the same.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import random

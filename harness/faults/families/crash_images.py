@@ -1,7 +1,5 @@
 """Declares the family ``crash-images``. It has no faults in the schedule; a check of the run does its work."""
 
-from __future__ import annotations
-
 from telegraft.harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target
 
 NOT_SCHEDULED = "{name} covers the whole run, and has no place in a schedule; use --faults {name}"

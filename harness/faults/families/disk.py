@@ -3,8 +3,6 @@
 At most a minority of disks hang, because a cluster with a hung majority simply makes no progress.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ correct application may store two records for two requests. For the same reason,
 ``telegraft.harness.checks.request_copier`` chooses and sends the copies.
 """
 
-from __future__ import annotations
-
 import random
 
 import trio

@@ -6,8 +6,6 @@ end of the fault and are killed again.
 After the last restart, an out-of-process state machine is killed once more, which the running node must recover from.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

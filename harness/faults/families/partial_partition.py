@@ -4,8 +4,6 @@
 node reaches a different majority. With three nodes, each kind cuts a single link.
 """
 
-from __future__ import annotations
-
 import random
 from itertools import combinations, product
 

@@ -7,8 +7,6 @@ follower that keeps starting elections. A partition of all nodes cuts every link
 If a tier is a cluster, *halves* splits only that tier. The other tiers are its clients, and still reach both sides.
 """
 
-from __future__ import annotations
-
 import random
 
 from telegraft.harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes, require_traffic

@@ -3,8 +3,6 @@
 This exposes bugs in clock-based leases: a leader that was paused for seconds still acts as the leader.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
 
 

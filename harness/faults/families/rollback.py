@@ -4,8 +4,6 @@ The node is killed, copied and restarted. After it has run for a while, it is ki
 files are then intact, but lack writes that it has acknowledged.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -10,8 +10,6 @@ A team deploys its application and its workers, but not its database. So a plan 
 behind the front that call no other tier.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

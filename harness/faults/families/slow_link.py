@@ -1,7 +1,5 @@
 """Delays the peer traffic of some nodes, so that replicas lag and heartbeats arrive near their deadline."""
 
-from __future__ import annotations
-
 from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes, require_traffic
 
 DELAYS_MS = (200, 40, 800)

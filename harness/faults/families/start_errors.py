@@ -1,7 +1,5 @@
 """Declares the family ``start-errors``. Like ``crash-images``, it is left to a check of the run."""
 
-from __future__ import annotations
-
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.family import FaultPlan, Target
 

@@ -1,7 +1,5 @@
 """The nemesis: faults start and end in the history, hit who they should, and are healed whatever happens."""
 
-from __future__ import annotations
-
 import io
 import json
 

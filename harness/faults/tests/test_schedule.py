@@ -1,7 +1,5 @@
 """Schedules: a function of the seed alone, and what they promise."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Small run folders written by hand, record by record."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

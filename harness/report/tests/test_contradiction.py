@@ -1,7 +1,5 @@
 """The drawing of the contradiction, as SVG and as text."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from telegraft.harness.report.page import contradiction_text, write_report

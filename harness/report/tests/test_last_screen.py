@@ -1,7 +1,5 @@
 """The rules of a run's summary: one sentence first, every doubt and warning, one line of scope, and a next step."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

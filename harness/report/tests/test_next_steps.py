@@ -1,7 +1,5 @@
 """Tests the next steps after a violation: commands to copy, log search and transaction notes."""
 
-from __future__ import annotations
-
 import json
 import re
 from html import unescape

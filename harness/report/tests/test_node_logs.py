@@ -1,7 +1,5 @@
 """Tests the selection and layout of the log lines around a contradiction."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

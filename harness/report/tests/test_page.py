@@ -1,7 +1,5 @@
 """The whole page: complete, self-contained, harmless, well formed, and the same every time."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

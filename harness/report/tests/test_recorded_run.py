@@ -1,7 +1,5 @@
 """Reading a run folder: operations, lanes, faults and leaders; and errors with file and line."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The headline of an invalid run: the anomaly, a brief reason, counts by kind, and the faults at that time."""
 
-from __future__ import annotations
-
 import io
 import random
 from dataclasses import replace

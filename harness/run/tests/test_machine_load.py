@@ -1,7 +1,5 @@
 """Machine load is derived from kernel counters, and extends timeouts."""
 
-from __future__ import annotations
-
 from collections import namedtuple
 from pathlib import Path
 

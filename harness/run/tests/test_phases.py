@@ -1,7 +1,5 @@
 """Runs with fake nodes: failures that occur after the last phase still affect the verdict."""
 
-from __future__ import annotations
-
 import io
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Run folders: complete from the start, never shared, and found through their links."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import Path

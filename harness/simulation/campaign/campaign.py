@@ -11,8 +11,6 @@
 ``telegraft.harness.simulation.campaign.replay`` adds the files of the first failure.
 """
 
-from __future__ import annotations
-
 import math
 import shlex
 import time

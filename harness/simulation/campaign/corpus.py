@@ -4,8 +4,6 @@ A variant has its parent's seed. It therefore repeats its parent's run up to the
 rare state that made the parent worth keeping.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from random import Random

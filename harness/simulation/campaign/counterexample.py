@@ -4,8 +4,6 @@ The diagram has a lane for each client and node that takes part. A mark shows wh
 shows a client's request.
 """
 
-from __future__ import annotations
-
 from textwrap import fill
 
 import msgspec

@@ -1,7 +1,5 @@
 """Implements the commands that simulate, replay and shrink. ``telegraft.harness.cli`` declares their options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

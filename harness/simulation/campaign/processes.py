@@ -1,7 +1,5 @@
 """Simulates plans in parallel, each in a process of its own with limits on CPU time and memory."""
 
-from __future__ import annotations
-
 import faulthandler
 import resource
 import signal

@@ -4,8 +4,6 @@ Nodes have far more internal events than anybody would read. The cause of a fail
 on a node that the failure involves, so only the latest of each sort are kept.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

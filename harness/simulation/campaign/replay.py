@@ -8,8 +8,6 @@ events.txt          all events of the run, with those inside the nodes
 counterexample.txt  the events that lead to the failure
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Writes the report of a simulated campaign."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from pathlib import Path
 

@@ -5,8 +5,6 @@ timing, so the attempts at a candidate differ in their timing seeds. A candidate
 for example because it lacks one of two options that depend on each other, is skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

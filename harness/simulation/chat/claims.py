@@ -1,7 +1,5 @@
 """Acts as an operator who has access to the nodes' disks, but cannot log in as an administrator."""
 
-from __future__ import annotations
-
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.machines import ChatMachine

@@ -1,7 +1,5 @@
 """Draws the client side of a plan. As with faults, each seed enables only some actions, which then happen often."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any, Final
 

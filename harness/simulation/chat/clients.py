@@ -1,7 +1,5 @@
 """Runs clients, by default the chat's users, against a simulated cluster, and reports what their checks find."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime

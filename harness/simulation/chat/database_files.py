@@ -6,8 +6,6 @@
 - ``OFF``: nothing is synced. Any page that was written with this setting can be lost, which may corrupt the database.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct

@@ -4,8 +4,6 @@
 ``import`` or ``search``. ``SQLITE_INTERRUPT`` is not injected, because only a query's own budget causes it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from collections import Counter

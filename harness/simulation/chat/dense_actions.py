@@ -4,8 +4,6 @@ Their requests are judged by ``checks.membership`` and ``checks.operator_respons
 is judged by the end of the run, in which every machine must become a member, and every node idle.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -9,8 +9,6 @@ A request's extensions can make the small client unusual: ``half_closes`` ends t
 ``on_body`` sees each piece of a response that may break off.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import ssl

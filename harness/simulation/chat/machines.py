@@ -1,7 +1,5 @@
 """Runs chat nodes on the simulated machines. Each process is a whole ``NodeServer``, as in ``telegraft node``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Executes the faults and operator actions of a plan on chat nodes, and then leads the cluster back to health."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 from random import Random

@@ -4,8 +4,6 @@ Faults may interrupt an action at any point. ``Operator.enroll`` can finish from
 are members again at the end of a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ The program runs in real child processes. A node talks to its child inside a sim
 nothing else runs, so the run is repeatable if the program is deterministic.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Each parameter and field of the OpenAPI description takes values just inside and
 request must get the documented status and be told its flaw, and a valid one is checked like any client's.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -6,8 +6,6 @@ cluster recovers. Checks observe it throughout, and the first violation ends it.
 The history is also checked for linearizability, up to the first call that its model lacks, such as closing an account.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The server runs while the node waits for a response, inside the node's blocking call, so it needs no thread.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from concurrent.futures import Executor, Future

@@ -1,7 +1,5 @@
 """Checks that a cluster recovers within a bound."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

@@ -4,8 +4,6 @@ Unless a change is forced, a majority of both the old and the new voters must ha
 after the request arrived. ``core.contract.refusals`` checks the causes for which Raft itself refuses a request.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster

@@ -1,7 +1,5 @@
 """Reads the log of every node: no exception or unexplained error may appear, and some lines count as coverage."""
 
-from __future__ import annotations
-
 import logging
 import math
 import sys

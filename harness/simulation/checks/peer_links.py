@@ -4,8 +4,6 @@ A core gets only the messages that another core of its cluster has sent to it, e
 begins in plain text. A stream to a silent peer is given up within seconds. At rest, all members are connected.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

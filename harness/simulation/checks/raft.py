@@ -4,8 +4,6 @@
 the production log, so durability is checked by what a node recovers after a restart.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import partial

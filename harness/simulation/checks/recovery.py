@@ -5,8 +5,6 @@ Each recovered copy is then damaged: a node must refuse it, report a loss, or re
 The operator's tools must then repair the directory.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from contextvars import Context

@@ -4,8 +4,6 @@ Such a change concerns one node whose log may be damaged, and alters only its vo
 vote that its directory never had, and returns to service only with the vote that its repair has taken.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster

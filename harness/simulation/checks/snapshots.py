@@ -4,8 +4,6 @@ A snapshot names the term and the configuration of its index, and installing one
 sent only as the core has requested it. Progress is reported only for chunks that have arrived.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Samples the status of every node while faults strike, and compares it with the node's real state."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import count
 

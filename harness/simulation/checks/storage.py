@@ -4,8 +4,6 @@ A node starts with exactly what its files hold. A batch or a snapshot that is re
 loss, with its name. Entries that are read back are those that were written. Files are closed, and a hang is noticed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from telegraft.harness.simulation.checks.node.watch import Watch

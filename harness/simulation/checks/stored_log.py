@@ -1,7 +1,5 @@
 """Models a log, and reads its files as their documented format says. It shares no code with ``impl/storage``."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from functools import lru_cache

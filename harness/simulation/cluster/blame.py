@@ -1,7 +1,5 @@
 """Decides whether an exception is a mistake of the simulator, or a finding about the code under test."""
 
-from __future__ import annotations
-
 import sqlite3
 import traceback
 

@@ -1,7 +1,5 @@
 """The simulated parts of a node's ``Environment``: threads whose calls take virtual time, and signals."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager

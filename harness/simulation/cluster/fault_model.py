@@ -1,7 +1,5 @@
 """Keeps damage within what a cluster repairs unaided: an intact majority of all voters that may be in force."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Generic, Protocol, TypeVar
 

@@ -1,7 +1,5 @@
 """Records what happens inside the nodes, for counterexamples: their log lines, and the steps that they do not log."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from textwrap import shorten
 

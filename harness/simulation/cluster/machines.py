@@ -8,8 +8,6 @@ process in one step; its tasks then unwind without effect. SQLite writes real fi
 predecessor's, in a folder of its own.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Detects the moments at which faults are aimed: windows of a few milliseconds that blind timing seldom hits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

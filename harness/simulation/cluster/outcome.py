@@ -1,7 +1,5 @@
 """Defines the result of a simulated run, and the journal in which the run collects it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from hashlib import blake2b

@@ -4,8 +4,6 @@ A seed is only a way to draw a plan (``plans.draw``). Plans are replayed, shrunk
 field's default must be its simplest value and must never change.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 import msgspec

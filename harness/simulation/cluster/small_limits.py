@@ -3,8 +3,6 @@
 With any combination of these values, a healthy cluster still serves a client that retries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Starts the simulated nodes as a service manager does, and checks that each exits when it must and only then."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator

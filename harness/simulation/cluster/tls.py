@@ -4,8 +4,6 @@ OpenSSL's randomness cannot be seeded, so ciphertext differs between runs. Its l
 fixed size, and so do session tickets that only name a session. All nodes of a cluster share one certificate.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from pathlib import Path

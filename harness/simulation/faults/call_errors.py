@@ -4,8 +4,6 @@ A node waits for space and for threads. After any other error, it stops promptly
 that error, unless nothing depends on the call. After a failed read, it may instead warn and go on.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Confines the faults that damage or roll back files to one node per run, as the fault model does."""
 
-from __future__ import annotations
-
 from weakref import WeakKeyDictionary
 
 from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster

@@ -1,7 +1,5 @@
 """Defines the faults of disks and stored files."""
 
-from __future__ import annotations
-
 import errno
 from functools import partial
 

@@ -4,8 +4,6 @@ Each waits until the cluster can spare the node. The cluster must then repair it
 ``checks.lost_history`` has a case in which that is impossible.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A fault is a coroutine that breaks something, waits, and heals it, also when it 
 for example because its target is already down, it returns without being counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lists the general faults that can hit any kind of node. A service's plan draws from these."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.faults import disks, network, processes
 from telegraft.harness.simulation.faults.injection import FaultKinds
 

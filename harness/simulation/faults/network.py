@@ -1,7 +1,5 @@
 """Defines the faults of the network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from itertools import product

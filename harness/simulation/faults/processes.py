@@ -1,7 +1,5 @@
 """Defines the faults of processes and their clocks."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Defines the faults that cause a snapshot transfer, and those that strike the running nodes during one."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.harness.simulation.faults import network
 from telegraft.harness.simulation.faults.file_damage import choose_target

@@ -1,7 +1,5 @@
 """Defines the faults of single sockets: calls that fail, and bytes that are corrupted in transit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from weakref import WeakSet

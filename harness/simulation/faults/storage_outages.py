@@ -3,8 +3,6 @@
 The directory is back before the next process starts, so no data is lost and the fault may hit any number of nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from weakref import WeakSet

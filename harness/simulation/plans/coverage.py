@@ -3,8 +3,6 @@
 A module counts an event in ``Journal.coverage`` under a short phrase, and names it in its ``COVERAGE`` to require it.
 """
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.chat import clients, dense_actions, nemesis, plugin_clients
 from telegraft.harness.simulation.chat.checks import (
     attempts,

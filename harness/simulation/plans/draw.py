@@ -4,8 +4,6 @@ Consecutive seeds take the themes in turn, which puts every theme into a short c
 subsystem under pressure and repeats its faults many times. The general ones look for what nobody thought of combining.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Runs one plan in a scratch folder, and returns its outcome."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import time

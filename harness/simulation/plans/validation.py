@@ -1,7 +1,5 @@
 """Validates a plan that was read from a file, so that a mistake in it is not reported as a failure of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any

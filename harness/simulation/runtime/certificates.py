@@ -4,8 +4,6 @@ Keys are derived from their names and protect nothing. They are Ed25519 keys, wh
 that the lengths of TLS records repeat. OpenSSL reads the real clock, so all are valid from 2000 to 2200.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property

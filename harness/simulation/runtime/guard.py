@@ -1,7 +1,5 @@
 """Detects real sockets, threads and child processes in a simulation, which would make it unrepeatable."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

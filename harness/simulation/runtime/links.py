@@ -5,8 +5,6 @@ with unsent data take turns to refill the queue. This is the steady state of TCP
 get equal shares, and a small message on any connection waits for a full queue. There is no slow start and no loss.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import Protocol

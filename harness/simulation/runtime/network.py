@@ -14,8 +14,6 @@ The backlog of a listener and the options in ``socket_options`` work as on Linux
 ``Network.draw_error`` can make any call of a socket fail, with the errors that ``ERRORS`` lists for it.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -8,8 +8,6 @@ This is the only module of the simulation that uses trio's private names: the ru
 its idle threads.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 from collections import deque

@@ -3,8 +3,6 @@
 An option that is not simulated makes the run *unknown*.
 """
 
-from __future__ import annotations
-
 import errno
 import operator
 import os

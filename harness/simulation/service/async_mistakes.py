@@ -1,7 +1,5 @@
 """Recognizes a missing ``await`` and the use of asyncio in a user's operations."""
 
-from __future__ import annotations
-
 import inspect
 import traceback
 import warnings

@@ -1,7 +1,5 @@
 """Lists the contents of arbitrary objects by path, such as ``self.leases['a']``, to name what differs between two."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 import sys

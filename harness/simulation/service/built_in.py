@@ -1,7 +1,5 @@
 """The service of ordinary campaigns. Each result depends on all earlier commands and their contexts."""
 
-from __future__ import annotations
-
 from functools import partial
 from zlib import crc32
 

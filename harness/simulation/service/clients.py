@@ -1,7 +1,5 @@
 """Runs the user's operations, and judges the outcome of each attempt by the committed log."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import deepcopy

@@ -3,8 +3,6 @@
 The reference runs each command before any node does, so a bug of the service is never blamed on Telegraft.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Names what a campaign must do with a service before it is valid."""
 
-from __future__ import annotations
-
 PREFIX = "service: "
 """A run of a user's service lists the events that apply to it under this prefix, and its campaign requires them."""
 

@@ -1,7 +1,5 @@
 """Defines what a user writes to have a state machine simulated."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Names the ways in which a user's service can fail, and points at the user's code."""
 
-from __future__ import annotations
-
 import re
 import sys
 import traceback

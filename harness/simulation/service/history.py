@@ -1,7 +1,5 @@
 """Records the calls of a service's clients, and checks them against the user's model."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Calls one object of a user's state machine, and turns what it returns or raises into comparable values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext, suppress

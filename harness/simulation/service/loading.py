@@ -1,7 +1,5 @@
 """Loads the ``Service`` that a plan names: ``FILE``, ``FILE:NAME`` or ``BUILT_IN``."""
 
-from __future__ import annotations
-
 import inspect
 import io
 import pickle

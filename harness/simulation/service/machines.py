@@ -1,7 +1,5 @@
 """Runs production embedded nodes on the simulated machines."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path

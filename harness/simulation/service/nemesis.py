@@ -1,7 +1,5 @@
 """Executes the faults and operator actions of a plan on an embedded cluster."""
 
-from __future__ import annotations
-
 import trio
 
 from telegraft.harness.simulation.cluster.plan import Plan

@@ -3,8 +3,6 @@
 The operator does one thing at a time, and repeats each call until it succeeds, if need be after the faults have ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from functools import partial

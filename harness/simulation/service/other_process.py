@@ -4,8 +4,6 @@ Real nodes are separate processes, in which sets of strings have different order
 computes as it is imported. Simulated nodes share all that.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

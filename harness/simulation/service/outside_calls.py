@@ -4,8 +4,6 @@ Comparing replicas is not enough: all simulated nodes share one process, and run
 hook sees each call of a built-in function, under whatever name it was imported.
 """
 
-from __future__ import annotations
-
 import datetime
 import random
 import sys

@@ -1,7 +1,5 @@
 """Computes the correct result of each step from the user's own code, and checks that two versions of it agree."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from linearizability.shrinking import shrink

@@ -4,8 +4,6 @@ A comparison or the next command must expose it, and it must then be rebuilt. Th
 replica answers queries wrongly until then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

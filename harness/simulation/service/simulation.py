@@ -3,8 +3,6 @@
 The clients work under the faults, then on the healed cluster, and then on a new one that is restored from its backup.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager

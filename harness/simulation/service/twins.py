@@ -7,8 +7,6 @@ Only behavior decides: results, digests and the content of snapshots. Attributes
 cache that snapshots omit, or that a query fills, is no failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import islice
 from random import Random

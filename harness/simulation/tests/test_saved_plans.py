@@ -120,7 +120,7 @@ RETIRED_PLAN = "restarted_node_trusted_user_ids_again"
 def put_back(monkeypatch, function, correct, wrong):
     source, namespace = textwrap.dedent(inspect.getsource(function)), dict(function.__globals__)
     assert source.count(correct) == 1
-    exec("from __future__ import annotations\n" + source.replace(correct, wrong), namespace)
+    exec(source.replace(correct, wrong), namespace)
     monkeypatch.setattr(function, "__code__", namespace[function.__name__].__code__)  # for every importer
 
 

@@ -3,8 +3,6 @@
 The chat has narrow themes for these moments. A plug-in cannot run those, and would reach them only by chance.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from telegraft.harness.randomness import substream

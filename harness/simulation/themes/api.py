@@ -1,7 +1,5 @@
 """Draws the plans that exercise the HTTP API and subscriptions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 

@@ -3,8 +3,6 @@
 Faults come in *incidents*. Between two of them the cluster has time to serve, so each finds many requests in flight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 

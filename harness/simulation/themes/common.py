@@ -1,7 +1,5 @@
 """Draws the options and faults that several themes use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 from typing import Any

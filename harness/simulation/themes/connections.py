@@ -1,7 +1,5 @@
 """Draws the plans in which nodes keep falling behind under load, and faults race with their snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

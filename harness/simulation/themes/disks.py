@@ -1,7 +1,5 @@
 """Draws plans in which the disks of whole nodes fail, hang and lose data."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Draws the plans whose links are slow throughout. The nodes keep their default timeouts and sizes."""
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Draws and validates the plans of embedded services. Each has every operator action, so one seed can be valid."""
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec.structs import fields, replace

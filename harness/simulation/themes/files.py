@@ -1,7 +1,5 @@
 """Draws the plans in which files are uploaded, downloaded and deleted. They borrow the faults of other themes."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from telegraft.harness.chat.workloads.files import SMALL_QUOTA

@@ -3,8 +3,6 @@
 Each enables only a subset of the fault kinds (swarm testing): with all kinds at once, some would mask the others.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Draws the plans about operating a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 

@@ -4,8 +4,6 @@ Each repeats a deck of faults many times, while requests are made inside the nod
 costs, so an election timeout spans few of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from random import Random

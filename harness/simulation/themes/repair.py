@@ -4,8 +4,6 @@ The damage hits logs and snapshots, with or without the database, and two of fiv
 back to before an earlier repair. Some plans run embedded nodes, and repeat their faults on a restored cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random

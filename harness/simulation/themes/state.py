@@ -1,7 +1,5 @@
 """Draws the plans for the chat's database."""
 
-from __future__ import annotations
-
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.themes.common import FREQUENT_SNAPSHOTS, SLOW_RETRIES, TIMING_OPTIONS

@@ -1,7 +1,5 @@
 """Draws storms: every general kind of fault once, and then a dense series of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 

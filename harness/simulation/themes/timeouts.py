@@ -1,7 +1,5 @@
 """Lists the timeouts of a plan's nodes, and draws the lengths of faults on both sides of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from random import Random
 

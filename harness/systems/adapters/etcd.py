@@ -4,8 +4,6 @@ Reads and writes go through a quorum. With the option ``serializable``, a node s
 state. The faults ``member``, ``compact`` and ``defragment`` use the ``bind`` ports, which link faults do not affect.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from base64 import b64decode, b64encode

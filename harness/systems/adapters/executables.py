@@ -1,7 +1,5 @@
 """Locates third-party executables and client libraries, and queries versions."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

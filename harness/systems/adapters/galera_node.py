@@ -4,8 +4,6 @@ The working directory is the data directory. A node that has data first recovers
 a server whose state transfer is interrupted, so that server is started again. Any other exit reaches the harness.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -4,8 +4,6 @@ MariaDB's rsync script cannot work behind a proxy: it listens either at the adve
 The donor sends its files, unless the joiner can catch up incrementally, and then a line with its position.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

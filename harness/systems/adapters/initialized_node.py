@@ -1,7 +1,5 @@
 """Creates a database before its node first starts, because that takes many times longer while syncs are traced."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Sequence
 from functools import partial

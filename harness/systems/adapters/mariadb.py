@@ -7,8 +7,6 @@ Galera gets shorter failure timeouts and smaller logs than by default. ``galera_
 ``galera_transfer`` copies full states.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

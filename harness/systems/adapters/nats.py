@@ -13,8 +13,6 @@ stream younger than that is lost entirely. If single nodes lose power first, the
 the run is *unknown*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

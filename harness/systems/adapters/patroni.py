@@ -5,8 +5,6 @@ takes that long. With ``synchronous_mode``, only a standby that has every acknow
 the primary through their node's Patroni, as load balancers do.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -6,8 +6,6 @@ limit of its own, because the harness stops a cluster that does not become healt
 This is a standalone script, which imports only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -4,8 +4,6 @@ A write is acknowledged once a standby has flushed it too. Clients use the prima
 every node serves reads. The model ``list-append`` runs transactions at the level in the option ``isolation``.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import shlex

@@ -23,8 +23,6 @@ the snapshot. A node that is killed after writing a snapshot, but before trimmin
 entries. Acknowledged writes are lost if this happens to a majority.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Usage: ``python -P pysyncobj_server.py --help``. A request is a line of JSON, ``
 ``{"reply": ...}`` or ``{"error": ...}``. The ``f`` is ``status``, or an operation of ``System.ask``.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

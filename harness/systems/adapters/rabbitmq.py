@@ -13,8 +13,6 @@ A node crashes if it joins while the first one is still creating its tables. At 
 waits for a file that ``is_healthy`` creates once the previous node serves clients.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Replication is asynchronous, so a failover loses acknowledged writes, and runs w
 *invalid*. With the option ``min-replicas``, a master rejects writes after a second without replicas, and loses fewer.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ There are three tables: ``objects`` for registers and key-value stores, ``elemen
 transactions. A ``Dialect`` has what differs between databases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

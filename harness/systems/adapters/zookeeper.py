@@ -4,8 +4,6 @@ A node serves reads from local, possibly stale, state, so each read is preceded 
 omits it.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Defines the tables ``[action.NAME]`` of a service's file, and turns them into faults of its adapter."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

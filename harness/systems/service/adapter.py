@@ -1,7 +1,5 @@
 """Turns the description of a service into a ``System``."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections import defaultdict

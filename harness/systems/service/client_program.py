@@ -6,8 +6,6 @@ answer is read and discarded before the next request, so it cannot be taken for 
 A second answer to one request does get taken for the next one's. That shows only later, when an answer is left over.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Runs the commands of a TOML file that are not nodes. Each runs below a reaper, so nothing that it starts stays."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

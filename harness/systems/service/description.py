@@ -1,7 +1,5 @@
 """Reads the TOML file that describes a service. Each error names its line."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Executes operations with the requests of a file's ``[http]`` table."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 In a body or a header, only the names in ``VARIABLES`` are replaced, since JSON APIs have words such as "$set".
 """
 
-from __future__ import annotations
-
 import html
 import json
 import re

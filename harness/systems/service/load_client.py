@@ -1,7 +1,5 @@
 """Executes an operation by running a file's ``load``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Turns the keys of a file's top level, or of one tier, into the image, the command and the variables of each node."""
 
-from __future__ import annotations
-
 import glob
 import os
 import shutil

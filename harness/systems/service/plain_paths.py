@@ -5,8 +5,6 @@ does not follow links back, so each folder above that link stands for a real one
 ``$here/..`` needs none of those, because it is replaced as a whole.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Finds the model that ``protocol`` names, and tries it before any node starts."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import redirect_stdout

@@ -1,7 +1,5 @@
 """Gives a service's replies the types that the models expect, since many stores return every value as text."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

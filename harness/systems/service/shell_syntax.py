@@ -3,8 +3,6 @@
 It also finds scripts that no shell can run, because of their line endings.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Defines the types of the values in a service's file."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ shell or for the service.
 parameter with the node's number, and a backslash belongs to the shell. No shell accepts ``${}``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 

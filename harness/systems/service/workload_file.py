@@ -3,8 +3,6 @@
 The run keeps that text as the name of its model. It is relative to the TOML file, so it holds in any checkout.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from types import ModuleType

@@ -1,7 +1,5 @@
 """Processes that this project starts run its own code and the standard library, whatever the current folder holds."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Small programs replace TLC, Porcupine and the other tools. Each connects to the 
 outlives its command.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

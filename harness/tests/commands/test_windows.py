@@ -1,7 +1,5 @@
 """On Windows, histories and models are checked, and every other command says in one sentence what it needs."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The commands, flags, options, metrics, links and paths that the manual names exist."""
 
-from __future__ import annotations
-
 import os
 import re
 import tomllib

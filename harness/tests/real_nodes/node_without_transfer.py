@@ -1,7 +1,5 @@
 """A node process with an injected bug: on SIGTERM, the leader exits without transferring leadership."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The old leader's log distinguishes a transfer from an election after a timeout. 
 production values, and longer on a busy machine, to leave time for the transfer and prevent other elections.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

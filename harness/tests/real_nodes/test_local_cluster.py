@@ -1,7 +1,5 @@
 """``telegraft cluster up`` with real processes: manual kills and operator mistakes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import ssl

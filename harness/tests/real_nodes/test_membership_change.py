@@ -1,7 +1,5 @@
 """Membership commands on a cluster of real processes under write load."""
 
-from __future__ import annotations
-
 import json
 import threading
 import urllib.error

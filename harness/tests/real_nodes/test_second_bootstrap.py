@@ -4,8 +4,6 @@ The scenario once lost acknowledged messages: node 3 stops, nodes 1 and 2 acknow
 disk, and node 2 restarts late.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A node whose log file is full and whose standard output has no reader still serves, and exits cleanly."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The findings of a valid run, for tests to vary."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.harness.chat.params import ChatParams

@@ -1,7 +1,5 @@
 """Verdicts: a violation stands, a doubt is unknown, and a run that did nothing is never valid."""
 
-from __future__ import annotations
-
 import subprocess
 from itertools import product
 from pathlib import Path

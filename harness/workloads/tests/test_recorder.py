@@ -1,7 +1,5 @@
 """The recorder writes events immediately and in order, and rejects malformed histories."""
 
-from __future__ import annotations
-
 import io
 import json
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ That trust is meant for local programs (``telegraft.impl.chat.node.logins``). A 
 it adds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -11,8 +11,6 @@ It rejects 65 of the 100 most common passwords of ten or more characters; most o
 It does not detect leaked passwords.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from math import log10
 from typing import Final, NamedTuple

@@ -10,8 +10,6 @@ A password is normalized before it is hashed (``telegraft.impl.chat.text``). Ear
 password that is not ASCII is tried in each of its forms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache

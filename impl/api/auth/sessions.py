@@ -10,8 +10,6 @@ reads could miss the end of a session, so they are upgraded to linearizable read
 began with one goes on from the local state (``read_locally``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Passwords and secrets are hashed here; the replicated state sees only hashes. A 
 the same response after the same delay. Each node rate-limits attempts per account and per address.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.api import costs, schemas
 from telegraft.impl.api.auth.password_strength import guessable_pieces
 from telegraft.impl.api.auth.sessions import session_id_of

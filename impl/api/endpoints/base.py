@@ -1,7 +1,5 @@
 """The base class of the endpoint groups, and helpers for replies and pagination."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field

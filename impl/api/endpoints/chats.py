@@ -5,8 +5,6 @@ Each endpoint receives validated parameters, executes a command and converts the
 (``telegraft.impl.api.error_mapping``).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Cluster endpoints: membership, leadership transfer, comparison of states and snapshot download."""
 
-from __future__ import annotations
-
 import structlog
 
 from telegraft.impl.api import costs, schemas

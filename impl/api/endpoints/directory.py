@@ -1,7 +1,5 @@
 """Endpoints that list the open chats, the users and the administrators, a page at a time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -11,8 +11,6 @@ A snapshot would pin SQLite's write-ahead log for the slowest reader. The cost o
 text that was deleted after its page was sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import starmap

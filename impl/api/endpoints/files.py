@@ -6,8 +6,6 @@ and ends once the caller loses access. It holds one chunk in memory, apart from 
 up the caller's other requests.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A link's secret travels only in bodies and in the fragment of a URL, neither of 
 sees only its digest.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.api import costs, schemas
 from telegraft.impl.api.endpoints.base import EndpointGroup
 from telegraft.impl.api.parameters import Caller, ClientAddress, LinkId

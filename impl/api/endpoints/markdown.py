@@ -1,7 +1,5 @@
 """The endpoint that parses Markdown for clients without a parser, such as the web UI."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final, NamedTuple
 

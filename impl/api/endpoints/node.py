@@ -1,7 +1,5 @@
 """Node endpoints: status, health checks and metrics."""
 
-from __future__ import annotations
-
 from telegraft.impl.api import costs, schemas
 from telegraft.impl.api.endpoints.base import EndpointGroup
 from telegraft.impl.api.routing import Operation

@@ -1,7 +1,5 @@
 """Endpoints of the state-machine plug-in: commands, queries and digests of recent commands."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Endpoints for Web Push subscriptions. A subscription's URL and keys are secret, so no response repeats them."""
 
-from __future__ import annotations
-
 from telegraft.impl.api import schemas
 from telegraft.impl.api.endpoints.base import EndpointGroup
 from telegraft.impl.api.parameters import Caller

@@ -1,7 +1,5 @@
 """Subscription endpoints: server-sent events, WebSocket and long polling."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Annotated, TypeVar

@@ -1,7 +1,5 @@
 """Endpoints for a chat's timeline: its messages as a member sees them."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 None takes a transaction id. A read marker never moves backward, so repeated or delayed requests are harmless.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from telegraft.impl.api import costs, schemas

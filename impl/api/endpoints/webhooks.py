@@ -1,7 +1,5 @@
 """The endpoint of incoming webhooks. A webhook is an API token that can only send texts to one chat."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Annotated, Final

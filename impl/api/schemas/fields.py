@@ -4,8 +4,6 @@ Ids are 64-bit integers, sent as decimal strings because JavaScript numbers are 
 strict: unknown fields are rejected so that typos are not ignored, and types are not coerced (``false`` is not node 0).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Literal
 

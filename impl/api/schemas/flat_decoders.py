@@ -5,8 +5,6 @@ gets no decoder if it has anything without an exact equivalent, such as a patter
 exception is an optional list: the decoder does not know it, and so leaves the bodies that have it to pydantic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Annotated, Any, Final, Literal

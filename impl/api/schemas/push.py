@@ -1,7 +1,5 @@
 """Models of the bodies for Web Push."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from telegraft.impl.api.schemas.fields import Body

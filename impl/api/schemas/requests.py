@@ -1,7 +1,5 @@
 """Models of request bodies."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field

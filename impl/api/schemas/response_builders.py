@@ -3,8 +3,6 @@
 Frequent responses are encoded directly as bytes, because models take several times as long and block other requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Models of response bodies."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from pydantic import BaseModel, Field

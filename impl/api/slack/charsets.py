@@ -1,7 +1,5 @@
 """Decodes the bytes that webhooks receive."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Turns a message's color into a symbol. For many senders, only the color tells a failure from a recovery."""
 
-from __future__ import annotations
-
 import colorsys
 import re
 from typing import Final

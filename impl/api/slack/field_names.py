@@ -3,8 +3,6 @@
 Any value may be a secret. That includes the keys of a nested object, which are often ids, addresses or tokens.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ A ``fallback``, a ``summary``, or a ``text`` beside ``blocks`` stands for other 
 word. So is a ``fallback`` that has the link of its attachment's title, if the attachment has a text or fields.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -5,8 +5,6 @@ Slack's ``<!channel>`` and ``<@ann>`` work anywhere outside code. The chat's ``@
 collected during the translation, and those that the finished messages do not mention are put on a line above them.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

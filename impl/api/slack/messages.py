@@ -5,8 +5,6 @@ payload that silences names is translated a second time without them. The names 
 meant, and all others are escaped in the real one.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Translates Slack's text formats, mrkdwn and plain text, into the Markdown of ``telegraft.impl.chat.markdown``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from itertools import pairwise

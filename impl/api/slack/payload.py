@@ -1,7 +1,5 @@
 """The body of a request to a webhook. Senders cannot be changed, so it is read more leniently than other bodies."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import json

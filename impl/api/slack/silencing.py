@@ -5,8 +5,6 @@ Slack's senders say it of *typed* names such as ``@ann``, which they often only 
 notified, in whatever form the text names them.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

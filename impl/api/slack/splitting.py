@@ -1,7 +1,5 @@
 """Splits Markdown that is too long for one message."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Those services ignore all other fields, so senders put their context there, secr
 its place: ``value`` is the text of an attachment's field, but the private data of a button.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 from telegraft.impl.api.slack import colors

@@ -8,8 +8,6 @@ or an error that is no problem fails the test that provoked it. So each test of 
 document.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ and strings in the HTTP API.
 
 # ruff: noqa: F403, F405
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias, TypeGuard, TypeVar, get_args, overload
 

@@ -12,8 +12,6 @@ nobody's access. So memberships and sessions are the same throughout such an ent
 handle all changes of an entry at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines the replies of the chat service and the records in them. Import them from ``impl/chat/commands``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias

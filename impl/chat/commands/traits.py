@@ -1,7 +1,5 @@
 """The terms in which ``impl/chat/commands/declarations`` describes who may send a command, and what it does."""
 
-from __future__ import annotations
-
 from enum import Enum, Flag, auto
 
 

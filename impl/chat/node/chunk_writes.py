@@ -12,8 +12,6 @@ The leader sees the writes of all nodes, and the reads of its own clients. What 
 it, such as renewing a long poll, is no reason to pace.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 import trio

@@ -11,8 +11,6 @@ A secret that is only offered changes nobody's rights. Until there is an adminis
 refuses by itself what the state would allow.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable

@@ -5,8 +5,6 @@ If ``chat.db`` does not match the log, it is set aside and rebuilt from the newe
 database's errors for the node.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator

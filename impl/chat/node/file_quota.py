@@ -4,8 +4,6 @@ It is the option ``file_quota_mib``, or less if the leader's disk is low. New fi
 still space for messages. The other nodes store the same data, and are assumed to have disks of the same size.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 

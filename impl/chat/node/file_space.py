@@ -3,8 +3,6 @@
 All figures come from the stored data. So they cover every way in which a file can go away, and outlast a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 

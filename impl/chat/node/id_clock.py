@@ -18,8 +18,6 @@ The offset is committed once, because a second timestamp in every entry would sl
 timestamps themselves instead of by log time, so that downtime counts.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -7,8 +7,6 @@ Pages that are read between entries would mix states. The view has a cost: it ne
 the disk is too full to commit, and it waits for other large queries.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final

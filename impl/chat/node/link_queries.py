@@ -4,8 +4,6 @@ The state knows the time only from its last entry. If a reply has a link that ha
 commits a no-op and asks again. The log thus still decides, and queries agree with registrations on every node.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from telegraft.impl.chat.commands import FindJoinLink, JoinLinks, JoinOffer, ListJoinLinks, Query, Reply, UseSession

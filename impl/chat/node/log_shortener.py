@@ -12,8 +12,6 @@ whose disk lowers its quota (``telegraft.impl.chat.node.file_quota``) takes a sn
 discards the whole log before it. They then hold none, so only further removals cause another.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final

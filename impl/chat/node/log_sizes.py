@@ -1,7 +1,5 @@
 """Sums a size over a growing range of log entries, and reads each entry only once."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

@@ -6,8 +6,6 @@ requires logins refuses by itself whatever the state would grant only because of
 the option. The first administrator then needs a secret from a node's disk (``telegraft.impl.chat.node.claims``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Runs the chat's periodic jobs: erasing deleted data, advancing the replicated clock, expiry, and checkpoints."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Implements ``ChatService`` on the generic Raft node, adding id generation, batching, subscriptions and search."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial

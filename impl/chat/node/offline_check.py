@@ -1,7 +1,5 @@
 """Checks that a plug-in reproduces the databases of stopped nodes, before a backup relies on a replay through it."""
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from collections.abc import Iterable

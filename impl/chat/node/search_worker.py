@@ -1,7 +1,5 @@
 """Keeps a node's search index up to date in the background, and runs searches on it."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from typing import TYPE_CHECKING, Final

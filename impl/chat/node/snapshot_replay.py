@@ -4,8 +4,6 @@ A second process of the plug-in applies its commands. The program may have chang
 of their effects (``telegraft.impl.chat.rules.plugin``) say whether the replay can be trusted over ``chat.db``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager

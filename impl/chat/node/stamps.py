@@ -8,8 +8,6 @@ The first leader after a restore draws new group bits, and later leaders keep th
 ``telegraft.impl.chat.store.epochs``).
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING
 

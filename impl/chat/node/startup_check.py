@@ -7,8 +7,6 @@ The bytes of files do not count: beyond the limit, only the abridged state (``te
 compared. ``telegraft.impl.chat.node.log_shortener`` keeps the log short enough although files postpone snapshots.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -9,8 +9,6 @@ Once the log has an entry under new rules, a member of an earlier release can on
 back, or adding one would bring back rules that let strangers in.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.impl.chat.commands import (

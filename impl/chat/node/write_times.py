@@ -4,8 +4,6 @@ The result is the cluster's Unix time in milliseconds, by which messages are dat
 write, or if the data is unreadable: a missing time must never prevent a repair.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from contextlib import suppress

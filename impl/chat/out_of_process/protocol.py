@@ -8,8 +8,6 @@ A connection starts with ``Release`` (the main connection), ``Read`` (an export)
 ``RunLargeQuery`` (one request).
 """
 
-from __future__ import annotations
-
 import socket
 import sqlite3
 from contextlib import suppress

@@ -8,8 +8,6 @@ The process owns the database while it has it open. It releases the file so that
 startup, or replace it with a received snapshot.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import socket

@@ -11,8 +11,6 @@ and searches use additional connections.
 The node's option ``check_invariants`` does not reach a state machine that runs in a real process of its own.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import socket

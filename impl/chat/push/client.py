@@ -1,7 +1,5 @@
 """Builds, sends and counts the requests to push services (RFC 8030)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol

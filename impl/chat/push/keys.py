@@ -1,7 +1,5 @@
 """Encrypts pushes (RFC 8291) and signs them with the cluster's VAPID key (RFC 8292). Needs the ``push`` extra."""
 
-from __future__ import annotations
-
 from base64 import b64decode, urlsafe_b64encode
 from typing import Final
 

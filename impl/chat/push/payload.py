@@ -1,7 +1,5 @@
 """Words a notification, as the JSON that the web UI's service worker displays."""
 
-from __future__ import annotations
-
 import unicodedata
 from bisect import bisect_right
 from collections.abc import Iterable

@@ -12,8 +12,6 @@ The subscription's *position* tells the next leader that no message up to that i
 messages of all marked and ready chats. Until it catches up, what was pushed beyond it is remembered by chat.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ timeout pause the subscription and are retried; a new leader does not know of th
 abandons the notification, and keeps the subscription.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -5,8 +5,6 @@ lasts for one term. Only the subscriptions and their positions are replicated, a
 No write waits for the sender, and a node whose state has never had a subscription starts no task.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from contextlib import suppress

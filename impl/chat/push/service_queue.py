@@ -1,7 +1,5 @@
 """Schedules the recipients of one push service. Each service has its own queue, so a slow one delays no other."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from heapq import heappop, heappush

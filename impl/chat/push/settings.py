@@ -1,7 +1,5 @@
 """Loads what the push options name. A node imports the ``push`` extra only if they are set."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from telegraft.impl.runtime.config import ConfigError, NodeConfig, decode_text

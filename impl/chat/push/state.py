@@ -1,7 +1,5 @@
 """Reads and writes the replicated state for the push sender, at a pace that leaves the node to its clients."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import islice
 from typing import Final, TypeVar

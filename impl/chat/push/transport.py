@@ -1,7 +1,5 @@
 """Posts to one push service over HTTP/1.1. It follows no redirect, and takes no proxy from the environment."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterable, Mapping

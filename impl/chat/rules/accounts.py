@@ -4,8 +4,6 @@ Every command and query first passes ``check_caller``. Nearly all of them need t
 cached. Deleting any session clears that cache, because logouts are rare.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

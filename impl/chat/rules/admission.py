@@ -3,8 +3,6 @@
 Banning a member appends ``remove`` and then ``ban``, so released clients need no new way for a membership to end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -7,8 +7,6 @@ An owner may leave a chat and keep the role, so closing an account cannot find a
 work. Queries therefore compute the next owner, and the next command on the chat stores it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

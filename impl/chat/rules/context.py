@@ -1,7 +1,5 @@
 """Defines the state that the command handlers work on, and the lookups that all of them share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_args
 

@@ -1,7 +1,5 @@
 """Implements the queries that find users and open chats."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

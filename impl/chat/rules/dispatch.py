@@ -27,8 +27,6 @@ frequent ones run no SQL on that path: ``prefetch`` loads what a whole batch rea
 writes. The path tests types with ``type``, because an ``isinstance`` that fails is slow for structs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

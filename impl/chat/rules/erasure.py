@@ -6,8 +6,6 @@ limit they do what earlier releases did.
 No chat message announces these deletions, so each step that erases texts calls ``steps.record_erasure``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat import commands

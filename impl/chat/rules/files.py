@@ -8,8 +8,6 @@ Overwriting the chunks is too much work for one entry, and deleting them in repe
 files to the specification.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from telegraft.impl.chat import commands

@@ -10,8 +10,6 @@ batch has to delete those of a whole day.
 One entry advances log time by at most an hour, which limits the harm of a clock that is far ahead.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Any, Final, get_args

@@ -3,8 +3,6 @@
 Creating a link deletes the expired ones, so the table never has more than ``MAX_JOIN_LINKS`` rows, and may be scanned.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

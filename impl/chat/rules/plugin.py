@@ -12,8 +12,6 @@ error; otherwise any client could stop all nodes.
 effects of recent commands in the table ``custom_digests``, which is not replicated.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Implements the commands for push subscriptions. A trigger deletes a subscription together with its session."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat import commands

@@ -1,7 +1,5 @@
 """Decides who may create a user, and implements the commands that open and close registration."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat import commands

@@ -7,8 +7,6 @@ belong to ``UNKNOWN_ISSUER``, whose tenure ends with that of any administrator.
 A missing row means 0 in both tables, so they stay empty under the rules before ``RULES_V7``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat.commands import RULES_V7

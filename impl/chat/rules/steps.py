@@ -13,8 +13,6 @@ A user is banned without a ``ban`` message, and some of that user's invitations 
 being removed is still a member, but some of that user's invitations are withdrawn.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Final
 

@@ -3,8 +3,6 @@
 A page takes a fixed number of statements, and each item a bounded number of index lookups, whatever its history.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Unread messages are counted on request. With a counter for each member, the cost
 of members.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Final
 

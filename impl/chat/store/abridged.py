@@ -7,8 +7,6 @@ No rule changes the state according to what a stored chunk holds. A *hollow* dat
 therefore reaches the same abridged state from the same log.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from typing import Final

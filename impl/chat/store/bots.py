@@ -3,8 +3,6 @@
 The table ``messages`` does not say so, and names the webhook's creator as the author. Other messages thus pay nothing.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final

@@ -18,8 +18,6 @@ A leader also writes its buffered rows right after it proposes an entry, because
 commit.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Collection, Iterable
 from itertools import filterfalse, takewhile

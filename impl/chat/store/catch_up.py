@@ -15,8 +15,6 @@ are scanned, since a second search could fall behind again. If they arrive faste
 begins, so that the subscriber lags by the duration of one search at most.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import closing

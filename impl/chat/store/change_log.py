@@ -3,8 +3,6 @@
 A subscriber that has missed changes reads them from the tables instead (``telegraft.impl.chat.store.catch_up``).
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

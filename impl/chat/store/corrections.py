@@ -4,8 +4,6 @@ Each ``CorrectClock`` adds a row to the replicated table ``clock_corrections``. 
 ``telegraft.impl.chat.node.id_clock``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

@@ -28,8 +28,6 @@ Tables are STRICT. The replicated ones have no counters that could disagree with
 ``max(seq)``, an index lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator

@@ -15,8 +15,6 @@ still running when the epoch began. Ids up to the first backup are common to all
 Two restores of one backup draw the same group bits once in 1,023 cases.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final, NamedTuple

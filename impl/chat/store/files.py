@@ -12,8 +12,6 @@ A node purges a few chunks per step in the background, more for each new chunk, 
 unused space of the database.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import struct
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ pace.
 Rows are fetched ``ROWS_PER_FETCH`` at a time to bound memory, and encoded as one list whose header is then stripped.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A query takes one statement for all its messages.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final, TypeVar

@@ -4,8 +4,6 @@ Each addition has its own transaction, so an interrupted migration continues at 
 additions under a release that does not know them, or they are rebuilt afterward, so they do not prevent a downgrade.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping, Sequence
 from operator import itemgetter

@@ -7,8 +7,6 @@ not depend on its history. The outer query provides ``:user``, the row ``mine`` 
 No member has a counter, so a message costs the same in a chat of any size.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat.store import unread

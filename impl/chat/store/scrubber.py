@@ -16,8 +16,6 @@ therefore clears again the pages that were in the -wal file, and during a pass n
 step, the whole file is clean.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct

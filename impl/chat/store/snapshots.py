@@ -30,8 +30,6 @@ indexes last, by sorting. ``place_database`` then renames it into place. The nex
 crash leaves behind.
 """
 
-from __future__ import annotations
-
 import operator
 import sqlite3
 import struct

@@ -4,8 +4,6 @@ A statement costs more than the work for one row, and releases the GIL, which a 
 milliseconds. ``executemany`` does not help, because it runs its statement once for each row.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from functools import reduce

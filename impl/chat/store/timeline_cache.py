@@ -4,8 +4,6 @@ A new message changes no earlier item unless it is an edit, a reaction or a dele
 messages, clears this cache whenever a text is erased, and bounds its size.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Final

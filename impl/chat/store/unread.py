@@ -8,8 +8,6 @@ the messages of the member's webhooks, which ``telegraft.impl.chat.store.derived
 The outer query provides ``:user``, and the row ``mine`` with the columns ``chat_id``, ``read`` and ``as_of``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from telegraft.impl.chat.store.bots import is_from_bot

@@ -1,7 +1,5 @@
 """Defines ``ChatPresence``. Clients use this module too, so it imports nothing of a node."""
 
-from __future__ import annotations
-
 import msgspec
 
 

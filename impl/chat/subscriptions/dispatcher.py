@@ -20,8 +20,6 @@ caught up follows its chats a page at a time and is live after the last page. It
 background, so the index by chat may hold subscribers that no longer follow that chat.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

@@ -9,8 +9,6 @@ previous, so a slow reader has at most one per chat. Members are looked up only 
 bounded number per round. With 5,000 subscribers on a node, a round without changes takes about 5 ms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple

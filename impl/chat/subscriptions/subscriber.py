@@ -1,7 +1,5 @@
 """Defines ``Subscriber``, which holds one client's position in the message stream and its queue of unread messages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Marks texts with unique words, and finds these in the files of a database and its search index."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Logs for the tests of the chat state machine: entries by hand, long random ones from a seed, and their states."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """No log entry does more work in a database that is ten times as large, counted in SQLite's instructions."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Snowflake ids: the layout, the bounds, and growth whatever the clock does."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st

@@ -3,8 +3,6 @@
 That it means what the specification says is checked elsewhere, in lockstep with the specification.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

@@ -7,8 +7,6 @@ The backup of a stopped node holds entries that may turn out not to be committed
 database, so the state is rebuilt next to the backup file.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 import sys

@@ -7,8 +7,6 @@ Sessions and API tokens end as in a restore, even if no loss is found: the direc
 revocation, and nothing in them shows that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial

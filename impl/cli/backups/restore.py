@@ -5,8 +5,6 @@ clients recognize the restore (``telegraft.impl.chat.store.epochs``), and loses 
 since the backup: claim secrets, reset codes, join links and, unless the operator keeps them, sessions and API tokens.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from functools import partial

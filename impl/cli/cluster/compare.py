@@ -1,7 +1,5 @@
 """``telegraft cluster compare``: has the members compare their states, and reports the result of each."""
 
-from __future__ import annotations
-
 import json
 
 from telegraft.impl.client.operator import Json, NodeApi, OperatorError

@@ -6,8 +6,6 @@ supervised, even after their removal from the cluster; the operator runs any nod
 creates the directories.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

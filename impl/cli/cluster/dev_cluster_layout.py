@@ -6,8 +6,6 @@ entries. It stays down, and the operator gets instructions for replacing it. Aft
 authoritative and conflicting options are rejected.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -5,8 +5,6 @@ node for its own status instead. That shows only what this machine can reach, an
 command also asks each member whose alarms may not have reached the leader.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Awaitable, Callable, Iterable

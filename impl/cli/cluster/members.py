@@ -8,8 +8,6 @@ A new node joins as a learner and is promoted once it has caught up. Replacement
 two in one change. Adding an existing member only updates its address.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shlex

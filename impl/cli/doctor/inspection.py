@@ -7,8 +7,6 @@ corrupt log, the segments are listed up to the corruption, and all intact entrie
 Without write access, the chat database is read without its journal, so the applied index may be lower than at startup.
 """
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 from collections.abc import Callable

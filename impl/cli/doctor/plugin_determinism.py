@@ -4,8 +4,6 @@ Each node keeps digests of the changes and replies of recent commands. The first
 the nondeterministic command; later differences may only be consequences.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """``telegraft doctor``: reports on a data directory, or moves the files of a corrupt one into a quarantine folder."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

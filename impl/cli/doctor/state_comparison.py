@@ -4,8 +4,6 @@
 already holds is in both copies; only the peers can tell that (``telegraft.impl.node.comparison.rounds``).
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

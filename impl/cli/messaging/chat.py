@@ -1,7 +1,5 @@
 """``telegraft chat``: discovers the cluster's nodes, logs in and starts the terminal client."""
 
-from __future__ import annotations
-
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from getpass import getpass

@@ -1,7 +1,5 @@
 """``telegraft download``: saves the files of a message."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``telegraft files``: shows and frees the space that files take."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import dataclass

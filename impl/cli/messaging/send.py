@@ -1,7 +1,5 @@
 """``telegraft send``: posts one message from a shell script."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

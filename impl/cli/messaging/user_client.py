@@ -1,7 +1,5 @@
 """The client of the commands that act as a user of the chat, who is named by a token or by ``--user``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -15,8 +15,6 @@ handshake.
 node listens for a while before it becomes an initial member, and without ``peers`` only node 1 becomes one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from random import Random
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """``telegraft init``: formats a node's data directory before its first start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from telegraft.impl.cli.ownership import advice_for_root, keeping_owner

@@ -6,8 +6,6 @@ requests and stops. Operator errors exit with status 2 and an explanation; disk 
 exit with status 1.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """Starts a node or its state-machine process. Heavy imports are deferred so that Ctrl-C is handled during them."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """``telegraft validate``: checks a node's configuration without writing a file or opening a port."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -9,8 +9,6 @@ and the sends that arrive meanwhile join it. If a node refuses a whole batch, be
 limit is near or its release has no batches, each message is sent by itself.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Collects the failed attempts of one call, so that its error names the cause at each node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from telegraft.impl.client.attempts.outcomes import Attempt

@@ -10,8 +10,6 @@ reported leader, unless that has already failed in this call, and otherwise to t
 A client with *readers* has a second selector for reads, which lists the readers first and ignores the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from urllib.parse import urlsplit

@@ -12,8 +12,6 @@ Any doubtful case is UNKNOWN, such as a 503 from a proxy, a malformed response, 
 first byte was sent.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ A slot passes directly to the next caller, so joining or leaving a queue takes c
 most. There is no background task.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import OrderedDict

@@ -4,8 +4,6 @@ Each range is an ordinary call, which is retried at any node. No connection or s
 the bytes, so it may call the client meanwhile, take its time, or abandon the download.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Opens the files that a program passes to ``send``, and reads them one chunk at a time."""
 
-from __future__ import annotations
-
 import io
 import os
 import stat

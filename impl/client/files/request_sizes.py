@@ -4,8 +4,6 @@ The link is idle for a round trip between two requests, so they should be long. 
 progress shows only at their ends. So each gets the size that the link has just carried in ``TARGET_S``.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.chat.commands import CHUNK_BYTES
 
 TARGET_S = 2.0

@@ -1,7 +1,5 @@
 """Saves a download in a folder, under a name that is safe on every common file system."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

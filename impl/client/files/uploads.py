@@ -12,8 +12,6 @@ A request carries a *run* of consecutive chunks, which the node commits concurre
 from a single chunk, so only a failure to store that much ends the send.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Awaitable, Callable, Sequence

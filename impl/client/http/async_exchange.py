@@ -4,8 +4,6 @@ Requests go straight to a transport of httpx2. Its ``AsyncClient`` would add coo
 URL, none of which is wanted here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

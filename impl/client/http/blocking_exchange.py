@@ -5,8 +5,6 @@ without a lock: Ctrl-C, a signal handler or a fork can come between any two stat
 of the pool in one atomic step, and puts it back only after a complete response.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 import weakref

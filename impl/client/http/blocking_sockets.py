@@ -4,8 +4,6 @@ Unlike those of httpcore2, they keep a deadline across reads and name resolution
 thread closes them, and are never used by a forked child.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import queue
 import socket

@@ -7,8 +7,6 @@ loading the system's certificates takes 0.13 s of CPU time.
 Proxy settings in the environment are ignored.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """Defines how the client makes one HTTP request. ``async_exchange`` and ``blocking_exchange`` implement that."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
 from functools import lru_cache

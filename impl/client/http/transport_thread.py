@@ -1,7 +1,5 @@
 """Lets ``SyncClient`` use an async ``transport``, such as ``httpx2.ASGITransport``, by running it on a trio thread."""
 
-from __future__ import annotations
-
 import queue
 import sys
 import threading

@@ -1,7 +1,5 @@
 """A reserved loopback address that refuses connections."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """An HTTP transport that plays one scripted step per attempt, in virtual time."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import NamedTuple

@@ -64,7 +64,7 @@ VALUES = {
 }
 """For the arguments that methods need."""
 
-BY_TYPE = {"int": [2], "str": ["tea"], "bool": [True, False]}
+BY_TYPE = {int: [2], str: ["tea"], bool: [True, False]}
 """For those with other names."""
 
 NO_REQUEST = {"aclose", "as_user", "in_session", "statistics"}
@@ -106,7 +106,7 @@ def calls_of(client):
         needed = {
             parameter.name: VALUES.get(parameter.name) or BY_TYPE[parameter.annotation]
             for parameter in parameters
-            if parameter.default is parameter.empty or parameter.annotation == "bool"
+            if parameter.default is parameter.empty or parameter.annotation is bool
         }
         for values in product(*needed.values()):
             yield getattr(client, name)(**dict(zip(needed, values, strict=True)))

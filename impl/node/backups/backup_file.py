@@ -1,7 +1,5 @@
 """Writes a backup file, which gets its name only once it is complete, durable and intact."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 It holds the whole log, because a node learns that an entry is committed only after the leader may have acknowledged it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import permutations

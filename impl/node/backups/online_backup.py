@@ -4,8 +4,6 @@ If no majority confirms the state, the backup is verified with the node's own da
 node's snapshots, and only while it is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The operator asks for that by creating a folder in the data directory. An HTTP r
 of service cannot authenticate anyone, and an embedded node has no HTTP server.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any, Protocol

@@ -8,8 +8,6 @@ The backup is verified before anything is written. Files are staged inside the d
 point, and ``identity`` is moved into place last, so an interrupted restore leaves nothing that can start.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress

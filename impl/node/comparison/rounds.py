@@ -15,8 +15,6 @@ pace. Snapshots, rebuilds and operators still compare everything.
 time spent on them. An export also seems slow if the process was frozen, so a long pause needs several slow rounds.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Records the evidence against this node's state, on which ``telegraft.impl.node.integrity.rebuild`` acts."""
 
-from __future__ import annotations
-
 import structlog
 
 from telegraft.impl.node.alarms import DISPUTED, DIVERGED, Alarms

@@ -1,7 +1,5 @@
 """Counts the digests of one comparison of states, by the rule of ``telegraft.spec.state_comparison``."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import msgspec

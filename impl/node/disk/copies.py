@@ -5,8 +5,6 @@ initial state. The entries come from any log, intact, damaged or set aside. A st
 recovery all choose with ``ranked_copies``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

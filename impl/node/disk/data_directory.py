@@ -12,8 +12,6 @@ ends before the applied index has lost acknowledged entries and possibly votes. 
 node starts from its database and takes another, or starts without a state and fetches a peer's.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterable

@@ -14,8 +14,6 @@ The node keeps running, because its open files may be the only copy of the data
 (``telegraft.impl.node.backups.rescue``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the checks that remove deleted data from a node's files, on the schedule that ``erase_hours`` requires."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 

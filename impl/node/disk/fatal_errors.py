@@ -1,7 +1,5 @@
 """Stops the node if its storage fails in the task of a request, where an exception would end only that request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

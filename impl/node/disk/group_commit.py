@@ -9,8 +9,6 @@ the first may fit the log's reserve for votes and bases, and a base even frees s
 with them.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from bisect import bisect_left

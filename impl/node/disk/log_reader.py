@@ -4,8 +4,6 @@ The log reaches back to the newest snapshot, and so grows with the state, but on
 memory. A lagging member and a state machine that replays the log get older entries from here, one extent at a time.
 """
 
-from __future__ import annotations
-
 from telegraft.impl.node.replication.driver import Driver
 from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.raft.events import Loaded

@@ -4,8 +4,6 @@ If that gives the same term, vote and entries as before, the node has forgotten 
 peers send the rest. A node that has never had a peer continues from its database instead, or does not start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import structlog

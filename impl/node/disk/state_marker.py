@@ -1,7 +1,5 @@
 """Reads and writes the file that keeps a node out of service, across restarts, until its state is confirmed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -12,8 +12,6 @@ not survive a restart, and some are raised only by a comparison or a snapshot. S
 and the node reads its snapshot back. That takes no disk space. A sole voter has to take a verified snapshot first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

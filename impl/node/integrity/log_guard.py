@@ -13,8 +13,6 @@ only copy of acknowledged writes. It is then fenced for good: it never rejoins, 
 are.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -9,8 +9,6 @@ A node that has lost both its snapshot and its state gets them back in the same 
 Raft is not involved: the node keeps its log and its vote, and goes on replicating.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ learner, and that gets the vote once it has caught up. The node asks for them as
 each as usual, and may run the previous release. It stays a member throughout; one that an operator removes stays out.
 """
 
-from __future__ import annotations
-
 import trio
 from msgspec.structs import replace
 

@@ -12,8 +12,6 @@ A log that is outdated or damaged may have the address from which a peer has mov
 candidate but cannot answer, and would never get the entry with the new address. So it also tries the announced one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress

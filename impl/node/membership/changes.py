@@ -11,8 +11,6 @@ forwarding, proxies). The ``dial`` option overrides both. A joining node may hav
 learns one from that member's ``Hello`` or from other members (``telegraft.impl.node.membership.address_book``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 

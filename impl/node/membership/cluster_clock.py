@@ -13,8 +13,6 @@ that continues the last undisputed time. If it has never known one, it takes the
 a time that is too early is cheaper to correct. While it hears no majority, it continues the time that it last chose.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -6,8 +6,6 @@ back it up. That a majority has outvoted this node is stored, because after a re
 peer connects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Moves leadership to another voter: for an operator, before a shutdown, and while the leader cannot serve."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -15,8 +15,6 @@ nothing against each other, so each side serves its own data if it has a majorit
 In all functions, ``ours`` is this node's ``Hello`` to a peer, and ``theirs`` is that peer's to this node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from telegraft.impl.raft import Core

@@ -9,8 +9,6 @@ check earlier. Unlike a limit on the number of entries, this holds for any write
 A member whose reads time out is also lagging.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress

@@ -10,8 +10,6 @@ outlasts restarts and leader changes: a member that is down counts as what it ra
   all its nodes have started, and adding a node turns no feature off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

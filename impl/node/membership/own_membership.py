@@ -1,7 +1,5 @@
 """Tells whether this node is a member, from its own log and from what its peers report."""
 
-from __future__ import annotations
-
 import structlog
 
 from telegraft.impl.node import reasons

@@ -23,8 +23,6 @@ The application may record more about each peer of this cluster before it is acc
 A peer is ignored while a full disk prevents storing its pin.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, NoReturn

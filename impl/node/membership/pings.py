@@ -10,8 +10,6 @@ if the shortest recent round trip leaves no room in the election timeout.
 A node that has given way as a leader also sends the large pings of ``stalled_links``.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

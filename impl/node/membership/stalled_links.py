@@ -11,8 +11,6 @@ The node abstains until a probe passes, and not for a fixed time, because a last
 forever. The next leader may be behind the same link and stall in turn, which about doubles the outage.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -8,8 +8,6 @@ estimated: bursts queue up, and an overloaded leader processes the accepted writ
 Neighbors in the queue leave it as a *group* that shares one log entry. No write waits for a group to fill.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from itertools import islice

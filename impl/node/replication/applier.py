@@ -23,8 +23,6 @@ that replays a long log after a restart, reads its next entries from the log as 
 answered and the others are rejected.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from bisect import insort

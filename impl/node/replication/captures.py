@@ -12,8 +12,6 @@ is always safe. A lost connection ends it.
 A capture that is shorter than the interval between heartbeats changes nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

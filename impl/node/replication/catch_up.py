@@ -4,8 +4,6 @@ A node that starts, gets a snapshot or falls far behind is *catching up* until i
 had at that time. Meanwhile it is not ready, and its responses tell the leader its backlog.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

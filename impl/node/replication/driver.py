@@ -11,8 +11,6 @@ Each turn first delivers the elapsed ticks. The lease clock is read when reads r
 the lease must hold after the request arrived.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ ones are dropped. A cancel scope per request would be too costly, so one task wa
 timeout as an ordinary outcome (``DeadlineExceeded``), which the future's owner interprets.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from typing import Protocol, Self, TypeVar

@@ -8,8 +8,6 @@ last lines if space is short. An existing file is appended to, with a start reco
 kill is left in place; readers detect it by its missing end.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress

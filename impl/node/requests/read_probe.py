@@ -5,8 +5,6 @@ alone cannot show it, because a load balancer sends none to a node that is not r
 connection and a heartbeat whose answer is late. A healthy LAN causes none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ subscribers. A follower with subscribers therefore requests a read index after s
 resulting heartbeats carry the commit index. Under load the next append arrives first, and no request is sent.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from typing import Any, Final

@@ -14,8 +14,6 @@ retry is rejected, is *unknown*. Queries are never unknown. A batch of client wr
 all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from typing import Any, Generic, Literal, TypeVar

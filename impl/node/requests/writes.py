@@ -13,8 +13,6 @@ queue is withdrawn and *not done*. One that times out in the log is *unknown*;
 Followers forward writes one by one. If the leader refuses a shared entry, each of its writes is proposed alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

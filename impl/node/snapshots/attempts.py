@@ -4,8 +4,6 @@ The state is captured between two batches, in about a millisecond, and another t
 to be applied. A snapshot that does not fit on the disk is dropped and retried later.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import structlog

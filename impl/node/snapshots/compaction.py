@@ -7,8 +7,6 @@ If a snapshot is taken during a transfer, as for a backup, its compaction is *po
 older snapshot and the log after it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass
 

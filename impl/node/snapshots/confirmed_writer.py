@@ -4,8 +4,6 @@ So a damaged state replaces neither this node's log nor a peer's state, and send
 confirmation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A node without peers to compare with rebuilds a state that differs from a replay
 if the replay may be at fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Older snapshots are removed once the log starts at the newest and nobody reads t
 one was received is removed with the next.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -13,8 +13,6 @@ snapshot due, whose replay repairs it.
 Under load, ``snapshot_bytes`` is reached first, and bounds the log that a rebuild replays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import trio

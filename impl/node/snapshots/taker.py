@@ -4,8 +4,6 @@ A node with peers asks for a comparison, in which ``confirmed_writer`` writes th
 ``lone_writer``. A snapshot that is merely due waits for the end of a transfer, and pauses after a long capture.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -10,8 +10,6 @@ the chunk is dropped and the leader resends it. Once the snapshot is complete an
 it and has ``applier`` restore the state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar

@@ -4,8 +4,6 @@ A transfer is *active* while its peer asks for chunks and makes progress. A stal
 full disk cannot make the leader's log grow.
 """
 
-from __future__ import annotations
-
 import msgspec
 import trio
 

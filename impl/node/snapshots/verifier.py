@@ -15,8 +15,6 @@ Every draft is read back before it is published. That is the only check for an a
 The work runs on an ordinary thread. The low-priority thread would hold the GIL for longer, and logins wait for it.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence

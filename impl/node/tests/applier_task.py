@@ -1,7 +1,5 @@
 """An applier with scripted surroundings, for tests."""
 
-from __future__ import annotations
-
 import sqlite3
 from functools import partial
 

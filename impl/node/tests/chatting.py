@@ -1,7 +1,5 @@
 """Sets up a chat on a simulated cluster, for tests of complete nodes."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Fixtures for tests of complete nodes."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Counts function calls and system calls, a cost measure that does not depend on machine load."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Damages the log of a simulated node, and checks its repair."""
 
-from __future__ import annotations
-
 import trio
 
 from telegraft.harness.simulation.cluster.machines import DATA_DIR

@@ -3,8 +3,6 @@
 The tests call the nodes directly. Disks take no time unless a test slows them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads and damages the snapshots of complete nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.impl.node.service import NotDone, OutcomeUnknown

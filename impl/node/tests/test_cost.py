@@ -1,7 +1,5 @@
 """What a request costs a node, in turns of the scheduler, calls and syncs: quantities that no busy machine changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

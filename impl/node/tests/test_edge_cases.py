@@ -1,7 +1,5 @@
 """Edge cases of the node: large pages, invalid replies, a foreign database and a truncated log."""
 
-from __future__ import annotations
-
 import shutil
 
 import msgspec

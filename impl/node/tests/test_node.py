@@ -1,8 +1,6 @@
 """Requests to complete nodes in virtual time: through leaders and followers, across changes of leader, with each of the
 three outcomes. A message was *done* if it can be read afterwards."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """A node passes the right values to its components and reports them to peers."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

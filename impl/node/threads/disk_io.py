@@ -5,8 +5,6 @@ The core is notified when the first writer runs out of space and when all have r
 event loop must check ``DiskMonitor.may_hang`` first, or a hanging disk would stall the whole node.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The thread is dedicated, because it cannot raise its priority again.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Waits until a thread can start. A limit on tasks or a lack of memory passes, as a full disk does."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any, TypeVar

@@ -8,8 +8,6 @@ A cancelled call still waits for its work, but at most ``cancel_timeout_s``, so 
 shutdown. The thread is then abandoned and may still run, so nothing that it uses may be touched.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import threading

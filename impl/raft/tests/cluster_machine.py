@@ -1,7 +1,5 @@
 """A Hypothesis state machine that drives a cluster of Raft cores through random schedules."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import Counter

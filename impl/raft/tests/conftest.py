@@ -1,7 +1,5 @@
 """Command-line options of the Raft tests."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -4,8 +4,6 @@ The other members are written down message by message, so that a test can say ex
 and what was durable by then. Node 1 is always the one under test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from telegraft.impl.raft.configuration import all_voters, encode_configuration, initial_configuration

@@ -5,8 +5,6 @@ A failure says how to replay it with every action and state printed::
     .venv/bin/python -m telegraft.model_checks.raft_cores SEED --nodes N --kind KIND
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Compares every membership change between small clusters with a naive model."""
 
-from __future__ import annotations
-
 from itertools import chain, combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """A member that may have forgotten counts for nothing until a configuration names its new incarnation."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.impl.raft.events import ChunkStored, Forgot, Read, Receive, Tick

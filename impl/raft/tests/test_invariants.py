@@ -1,7 +1,5 @@
 """Each invariant is shown to fail on a state or a step that breaks it."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 

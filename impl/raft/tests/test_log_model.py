@@ -4,8 +4,6 @@ The model of a log is a list that is never indexed cleverly, and a disk: what ev
 there. ``stable`` may claim an index only if no order of completions that is still possible takes it back.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

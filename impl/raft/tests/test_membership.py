@@ -1,7 +1,5 @@
 """Changes of the cluster: paper section 6, dissertation 4.1 to 4.3, and the correction of 2015."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 Sections are of "In Search of an Understandable Consensus Algorithm (Extended Version)"; d is Ongaro's dissertation.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.impl.raft import Core, ProtocolViolation, Settings

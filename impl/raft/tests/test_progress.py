@@ -1,7 +1,5 @@
 """The leader's view of one follower: probing, pipelining, the window, and answers in any order."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.progress import Progress
 
 

@@ -1,7 +1,5 @@
 """Compares majorities with a naive definition, for every cluster of up to seven members."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 
 import pytest

@@ -1,7 +1,5 @@
 """Reads: dissertation 6.4 (ReadIndex, at leaders and followers) and 6.4.1 (leases)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a member reports: the ids in its messages, its statistics, and how long its driver may sleep."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from telegraft.impl.raft.events import ChunkStored, Compact, Propose, Read, Receive, Transfer

@@ -1,7 +1,5 @@
 """Snapshots, paper section 7: figure 13 by chunks, compaction, and what they race with."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

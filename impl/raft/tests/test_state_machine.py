@@ -5,8 +5,6 @@ possible now), the boring choice is 0, and every case ends with healing and the 
 the shrunk program as the calls of its rules: paste it into a test and it replays.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import ClassVar
 

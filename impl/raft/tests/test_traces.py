@@ -1,7 +1,5 @@
 """The golden traces: every file runs, reads as written, and rejects the injected bugs that it names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

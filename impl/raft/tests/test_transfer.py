@@ -1,7 +1,5 @@
 """Leadership transfer (dissertation 3.10), priorities, full disks, and the bounds of what a leader keeps."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

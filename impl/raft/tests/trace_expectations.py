@@ -8,8 +8,6 @@ expectation is not: it is judged on the world as it is at that line, whatever th
 requests that do not exist are errors of the file, not expectations that fail.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

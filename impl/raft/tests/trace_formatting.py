@@ -9,8 +9,6 @@ stands in the page beside the traces.
 Payloads are numbers to the cluster; the words know the names that the file gave them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Makes the page beside the traces: how to read a golden trace, the commands, and what there is, by theme."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -29,8 +29,6 @@ file, line, and the form that is allowed.
 ``Trace.text`` writes a file from its parts, so that a regenerated file differs from the old one in outputs only.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ A script that asks for what is not there (a message, a node, a name), or expects
 line of the file; so does a breach of an invariant.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

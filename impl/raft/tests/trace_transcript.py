@@ -8,8 +8,6 @@ what followed from it. A message that is sent and arrives within the same comman
 message that cannot arrive is shown as lost where it is sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@ A trace is read line by line, so its drivers do their part at once: a piece of a
 the same step. What became of each piece that a core asked for is noted, so that the trace can show it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

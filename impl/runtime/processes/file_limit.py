@@ -4,8 +4,6 @@ Each connection, log segment and database file takes one. A process may raise it
 systems, 256 on macOS) up to the *hard* limit. At the soft limit it can neither accept a connection nor open a file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 

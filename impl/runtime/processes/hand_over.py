@@ -1,7 +1,5 @@
 """Limits how long a node's process waits at its shutdown for another node to lead."""
 
-from __future__ import annotations
-
 from telegraft.impl.runtime.config import NodeConfig
 
 HAND_OVER_ELECTION_TIMEOUTS = 7

@@ -7,8 +7,6 @@ Only memory that is resident already is moved, and only once, so RSS hardly grow
 nothing if the operator has disabled transparent huge pages.
 """
 
-from __future__ import annotations
-
 import ctypes
 import re
 import threading

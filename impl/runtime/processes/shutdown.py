@@ -5,8 +5,6 @@ behind. ``sigterm_as_interrupt`` turns it into Ctrl-C. SIGKILL cannot be handled
 ``end_with_parent`` is killed too: by the kernel on Linux, and by a watchdog thread elsewhere.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

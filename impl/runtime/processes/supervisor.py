@@ -1,7 +1,5 @@
 """Starts, signals and stops node processes, for the development cluster, the harness and the benchmarks."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The error may belong to the one connection that was waiting, or the process may 
 Which error numbers mean what differs between systems, so all of them are retried.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Awaitable, Callable
 from typing import TypeVar

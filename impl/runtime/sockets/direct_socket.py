@@ -4,8 +4,6 @@ The operating system's sockets are used through their file descriptors. A ``trio
 none registers its own implementation with ``direct_socket.register``.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -6,8 +6,6 @@ which all our listeners set, only helps with a listener's own earlier connection
 the ephemeral range.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from contextlib import suppress

@@ -4,8 +4,6 @@ A program cannot tell from its own calls. A write ends when the kernel has buffe
 has carried it, and TLS returns nothing until a whole record has arrived.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

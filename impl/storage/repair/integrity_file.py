@@ -1,7 +1,5 @@
 """Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl/node/integrity``)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

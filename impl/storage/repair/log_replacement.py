@@ -11,8 +11,6 @@ come, so that the next start can finish it:
 The caller must hold the directory's lock.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from itertools import chain

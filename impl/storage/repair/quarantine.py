@@ -8,8 +8,6 @@ can be repeated: until ``identity`` has moved, the directory is rejected as dama
 and always as a joining node, never as an initial member.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

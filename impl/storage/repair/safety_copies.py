@@ -9,8 +9,6 @@ Each copy is a folder ``set-aside/<kind>-<number>``. Its record consists of empt
 set aside lies outside that folder, and is only listed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

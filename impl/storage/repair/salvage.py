@@ -4,8 +4,6 @@ Every valid header and frame is used, also after the damage. A lost frame may ha
 gap starts a new *run* of entries. Memory holds one segment and an index, through which entries are read again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ After any crash the log must hold one of the states from the last acknowledged s
 steps only, and must then go on; otherwise a check raises ``Violation``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate

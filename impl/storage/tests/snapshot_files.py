@@ -1,7 +1,5 @@
 """Sample snapshots, and an encoder and a decoder of their format that share no code with the store."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The byte format of the log."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

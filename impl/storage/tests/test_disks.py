@@ -1,7 +1,5 @@
 """The simulated disk crashes, fails and fills up as specified."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from random import Random

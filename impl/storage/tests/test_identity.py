@@ -1,7 +1,5 @@
 """The identity file of a data directory."""
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets

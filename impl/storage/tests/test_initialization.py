@@ -1,7 +1,5 @@
 """A directory is formatted once, used by one process of one node, and never mistaken for an empty one."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pinning the data directories of peers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The real disk: errors, partial writes and the system calls that it makes."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Snapshots on the simulated disk: atomic creation, corruption detection and chunked transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random

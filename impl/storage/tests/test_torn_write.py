@@ -1,7 +1,5 @@
 """An interrupted last write is told from a complete one that was damaged later."""
 
-from __future__ import annotations
-
 from itertools import product
 from random import Random
 

@@ -1,7 +1,5 @@
 """The log on a real disk, at its default sizes, and in cases that drawn histories seldom reach."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

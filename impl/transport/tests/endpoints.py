@@ -1,7 +1,5 @@
 """Test helpers: two ends of a peer link on loopback."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from random import Random

@@ -1,7 +1,5 @@
 """Unusable addresses and name resolution: a hanging resolver cannot block a node."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from typing import Any

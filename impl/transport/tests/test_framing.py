@@ -1,7 +1,5 @@
 """Frames: round trips in pieces of any size, golden bytes, and rejection of corrupt data."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Streams between nodes on loopback: delivery in order, reported losses, reconnection, and links that are given up."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

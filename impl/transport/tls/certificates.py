@@ -8,8 +8,6 @@ A peer certificate is tested with an in-memory handshake before use, so a node r
 wrongly signed certificate.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

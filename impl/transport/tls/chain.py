@@ -5,8 +5,6 @@ few fields needed are read from the DER bytes (RFC 5280, section 4.1). Nothing h
 verified.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Rate-limited logging of TLS errors."""
 
-from __future__ import annotations
-
 import structlog
 import trio
 

@@ -1,7 +1,5 @@
 """Defines and describes the errors of TLS. Clients use this module too, so it imports nothing of a node."""
 
-from __future__ import annotations
-
 import ssl
 
 

@@ -1,7 +1,5 @@
 """Warn before a certificate or one of its issuers expires, which would cut its node off."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ Each call of OpenSSL releases the GIL, and one that finds no complete record rai
 call, and a read one for each record that has arrived.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Keeps a user's chats up to date from any available node."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -5,8 +5,6 @@ retrying each under its transaction id until it is acknowledged. Typing thus nev
 nor duplicates messages.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Describes errors to the user, without the codes that are meant for programs."""
 
-from __future__ import annotations
-
 from telegraft.impl.client.errors import RequestRejected
 
 

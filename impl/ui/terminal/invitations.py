@@ -1,7 +1,5 @@
 """Tells the user about pending invitations, and declines them. ``/join`` accepts one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The keys that act on the chat: quit, switch chats, scroll and send."""
 
-from __future__ import annotations
-
 from prompt_toolkit.filters import Condition, is_searching
 from prompt_toolkit.key_binding import KeyPressEvent
 

@@ -7,8 +7,6 @@ The keys are listed here, because the library's default set includes commands th
 and that insert the escape sequence of an unbound key.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import unicodedata

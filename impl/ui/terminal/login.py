@@ -1,7 +1,5 @@
 """Interactive login and registration for the terminal client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.impl.client.client import Client

@@ -1,7 +1,5 @@
 """Renders the view as terminal lines. Only the rows from the visible ones down are laid out."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The position of the message area within a list of rows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import NamedTuple

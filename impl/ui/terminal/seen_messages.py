@@ -1,7 +1,5 @@
 """Records which messages of a chat have been on screen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from telegraft.impl.ui.terminal.scroll_position import VisibleRow

@@ -1,7 +1,5 @@
 """Makes any text safe to print, and fits it into terminal cells without splitting a character from its marks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

@@ -3,8 +3,6 @@
 The page is never patched. It is replaced when the chat changes, or when the screen comes near one of its ends.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.impl.chat.commands import Timeline, TimelineItem

@@ -1,7 +1,5 @@
 """Uploads and downloads the files of the terminal client, and tracks their progress."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

@@ -4,8 +4,6 @@ Lines are written whole through prompt_toolkit's output. Its renderer is not use
 points (six for a family emoji that takes two), and takes quadratic time to scroll a long input line.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

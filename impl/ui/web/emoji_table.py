@@ -1,7 +1,5 @@
 """Generates the emoji picker's table from the package ``emoji``."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

@@ -4,8 +4,6 @@ Each module becomes a function that returns its exports. A module may therefore 
 ``export`` before ``const``, ``class`` or ``function``. Imports must not form a cycle.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

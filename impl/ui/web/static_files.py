@@ -6,8 +6,6 @@ release may get that request, so a response may be cached for good only if the h
 A node reads the files when it starts, because an upgrade may replace them. It joins and compresses them on first use.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import zlib

@@ -1,7 +1,5 @@
 """Tests the command: JSON on stdout, text on stderr, the verdict as exit code, and no tracebacks."""
 
-from __future__ import annotations
-
 import html
 import json
 import os

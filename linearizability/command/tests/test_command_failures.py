@@ -1,7 +1,5 @@
 """However ``check`` ends, a crash never exits with 0 or 1, and CI gets its reports."""
 
-from __future__ import annotations
-
 import json
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that ``--initial`` is suggested with a value that helps, and only then."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

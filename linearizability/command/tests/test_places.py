@@ -1,7 +1,5 @@
 """An invalid verdict points at the right lines of the file, or at none."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

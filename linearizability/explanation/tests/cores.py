@@ -1,7 +1,5 @@
 """Helpers that verify the contradicting operations of a result."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

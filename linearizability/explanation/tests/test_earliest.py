@@ -1,7 +1,5 @@
 """An invalid history with several keys is reported by its earliest violation, at a bounded cost."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from itertools import count

@@ -1,7 +1,5 @@
 """A reported core is a contradiction, and no operation can be removed from it."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Tests which call a reason names as the producer of a state."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, check

@@ -1,7 +1,5 @@
 """Tests explanations by the state before a violation: their states, calls and text."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Hashable, Sequence
 from dataclasses import replace

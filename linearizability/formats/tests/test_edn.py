@@ -1,7 +1,5 @@
 """EDN is read exactly or refused by its line; a Jepsen history means what the same JSON lines mean."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """The fast path of the EDN parser gives the values, lines and errors of the scanner, and covers real records."""
 
-from __future__ import annotations
-
 import random
 import re
 

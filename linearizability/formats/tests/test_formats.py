@@ -1,7 +1,5 @@
 """Files are read exactly or refused with the line and the fault."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

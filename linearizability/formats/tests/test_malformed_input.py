@@ -1,7 +1,5 @@
 """Impossible records are rejected in every format, with line and reason, whether the file is read or followed."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path

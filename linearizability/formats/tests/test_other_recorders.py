@@ -1,7 +1,5 @@
 """What Maelstrom and Elle write: final reads, errors that span lines, and histories without invocations."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

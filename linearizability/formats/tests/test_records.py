@@ -1,7 +1,5 @@
 """The same records give the same history, or the same error, in every format."""
 
-from __future__ import annotations
-
 import gc
 import random
 import weakref

@@ -1,7 +1,5 @@
 """Jepsen's logs and Porcupine's histories lose no line and no column in silence."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import HistoryError, check, formats

@@ -1,7 +1,5 @@
 """Small histories: corner cases that random ones seldom have, and an example of each class of anomaly."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from linearizability.history import UNKNOWN, Operation, Outcome

@@ -8,8 +8,6 @@ outcomes; most often those of appends, so that there are holes) and sometimes on
 a length, an instant. About half of the histories are valid.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

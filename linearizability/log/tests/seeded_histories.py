@@ -1,7 +1,5 @@
 """Small random histories of each kind of log, by seed."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

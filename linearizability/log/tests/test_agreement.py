@@ -3,8 +3,6 @@
 ``python -m linearizability.log.tests.test_agreement 100000`` does as many as it is told.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections import Counter

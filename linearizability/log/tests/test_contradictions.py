@@ -1,7 +1,5 @@
 """Every class of anomaly is found, with its contradiction and the least clock error that excuses it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

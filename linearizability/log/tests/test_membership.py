@@ -1,7 +1,5 @@
 """Compares the sweep over the log of a group with brute force, and counts its work on long histories."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

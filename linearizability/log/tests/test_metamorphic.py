@@ -1,7 +1,5 @@
 """Metamorphic tests: transformations that must keep the verdict on a log, or change it in one direction only."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

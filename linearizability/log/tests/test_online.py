@@ -1,7 +1,5 @@
 """The online check stops at the first invalid reply, has no false positives, and agrees with the offline check."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Compares the checks of the sparse-log, joined-logs and group-log models with brute force."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The replay rejects every invalid order, and agrees with the model's ``step``."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

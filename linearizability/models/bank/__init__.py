@@ -8,8 +8,6 @@ read may omit those at 0. Account names are compared as strings, since JSON has 
 A bank's guide and monitor are ``models.totals_guide`` and ``totals_monitor``. ``bank_total`` checks only the total.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias

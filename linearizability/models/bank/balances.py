@@ -9,8 +9,6 @@
 A balance may be text, as in "7.50", because that is how most libraries put SQL's decimals into JSON.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import sys

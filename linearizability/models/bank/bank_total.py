@@ -8,8 +8,6 @@ Each read is compared with one *reference*: the initial value, or else another r
 violation whichever is right, so the choice of that read only decides which of them the explanation blames.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ If all amounts are the same positive number, ``fast_path`` decides in n log n st
 ``models.totals_guide`` and ``totals_monitor``, which banks share. ``eventual_counter`` has the weaker guarantees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any

@@ -12,8 +12,6 @@ read, like Jepsen's ``counter`` checker, so it needs no final read.
 Final reads may differ by adds of unknown outcome, because such an add may take effect too late to reach every node.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter as Counts

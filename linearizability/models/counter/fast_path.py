@@ -16,8 +16,6 @@ earliest return first, which respects real time.
 The sum is 0 only before the first addition, so a read of null is the same as one of 0.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Sequence
 

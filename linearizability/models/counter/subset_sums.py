@@ -5,8 +5,6 @@ small amounts and for a few large ones. A query builds a second bitmap backward 
 bit, which doubles the number of large amounts that can be decided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 from typing import TypeAlias

@@ -5,8 +5,6 @@ The module ``operations`` describes the operations. ``logs``, ``order`` and ``de
 names what they find.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Names, collects and describes the anomalies of the model ``kafka``, in the classes of Jepsen's test of that name."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -9,8 +9,6 @@ late.
 A message of unknown outcome is due only in a final poll that began after its commit was seen.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

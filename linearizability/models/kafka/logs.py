@@ -6,8 +6,6 @@ A poll returns only committed messages, even if its own transaction aborts later
 and one polled message proves that a transaction of unknown outcome committed, with all its sends.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence

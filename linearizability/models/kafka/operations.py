@@ -10,8 +10,6 @@ An offset may be null. Keys are compared as text, because the keys of a JSON obj
 An ``info`` or ``fail`` record may have the results of the steps that were answered before the error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple, TypeAlias
 

@@ -7,8 +7,6 @@ that operation and at the start of their next poll. So does an ``assign`` with `
 each key's next poll. After an ``info`` operation, the consumer may continue before or after its polls.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -11,8 +11,6 @@ token may be any integer. ``renew`` and ``release`` take the token and return wh
 may also expire at any time. A rejected token never becomes valid again. ``token_monitor`` finds common violations.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -12,8 +12,6 @@ be refused.
 refusals after the last release. It cannot have succeeded earlier, because its process never released the mutex.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

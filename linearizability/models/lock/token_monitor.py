@@ -9,8 +9,6 @@ A grant, and a renewal or release that succeeds, each *show* a token: it was the
 Calls with lost replies show nothing, so they cost no time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -7,8 +7,6 @@ Their fast paths and monitors are in ``linearizability.log``, which programs als
 near-linear check for histories with unique messages and few unknowns; all others use the search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any

@@ -12,8 +12,6 @@ Every entry has a unique ``id``. A refusal may omit the length: ``{"refused": nu
 The fast check is ``log.membership``. It applies if every acknowledged write reports its position or its refusal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 

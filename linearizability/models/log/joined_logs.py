@@ -8,8 +8,6 @@ The solver fills the holes of a log with its lost appends in call order. These h
 lets any hole be written earlier, and the choice needs no regard for the other logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias

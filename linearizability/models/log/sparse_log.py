@@ -8,8 +8,6 @@ For an append of unknown position, the search tries positions up to the greatest
 of operations; all greater ones are equivalent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias

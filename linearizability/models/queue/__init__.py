@@ -14,8 +14,6 @@ These need unique values. If a value repeats, the history is split where the col
 slow, ``recent_values_monitor`` looks for a violation. ``bounded_queue`` models a queue with a capacity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 

@@ -4,8 +4,6 @@ Operations are those of ``queue``, and an enqueue may return false because the q
 given: the first rejected enqueue reveals it, and so does ``("capacity", anything)``, whose output is that number.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace

@@ -10,8 +10,6 @@ with *narrow* ones, which follow each other at likely instants: if those are val
 is checked without the others. What remains is searched with a model that enforces the order of the steps.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from bisect import bisect_left, bisect_right

@@ -6,8 +6,6 @@ violation. A violation that involves only dropped values, because lost replies e
 final check.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable
 from dataclasses import replace

@@ -8,8 +8,6 @@ If no value is written twice, ``fast_path`` decides in n log n steps. For other 
 order, and ``last_writes_monitor`` finds common violations. ``kv`` models stores with a register for each key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 

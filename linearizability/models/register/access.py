@@ -1,7 +1,5 @@
 """Defines how a model describes an operation to ``last_writes_monitor``."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ compare-and-set. After an append that no reply shows, nothing is read until the 
 A string may split into texts in several ways, so the rewriting is a guess, and proves no violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

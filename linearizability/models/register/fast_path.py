@@ -13,8 +13,6 @@ at the later of its call and F, and each other operation at the S of its zone, o
 covers S. The zones then follow one another, each starting with its write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise

@@ -9,8 +9,6 @@ Other values, such as the null of a deleted key, can come from any of their writ
 interchangeable: they can only explain why a compare-and-set did not find its value.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence

@@ -14,8 +14,6 @@ deletes. A delete returns true if the key existed, false if not, and null if tha
 whose operations are rewritten to those of a ``cas-register``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 

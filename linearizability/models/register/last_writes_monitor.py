@@ -12,8 +12,6 @@ of its value is pending, since that may yet fail.
 from it which write a reply saw.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence

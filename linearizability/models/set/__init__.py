@@ -11,8 +11,6 @@ the elements read. ``guide`` serves other histories with reads. ``eventual_set``
 eventually consistent.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias, cast

@@ -11,8 +11,6 @@ No lookup that finds the element may return before the add is called. An unobser
 and so is a remove of unknown outcome if that explains the responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult

@@ -12,8 +12,6 @@ A read must not return an element twice, nor an **unexpected** one: one without 
 not fail. Stale elements are allowed. So are duplicates in a history of broadcasts, which may be delivered repeatedly.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace

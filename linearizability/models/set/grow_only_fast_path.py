@@ -13,8 +13,6 @@ the least values that the lower bounds allow are then a solution. Elements that 
 a final level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from itertools import accumulate

@@ -6,8 +6,6 @@ each read one instant for all elements. So no update goes before an open read th
 the read that is nearest to the present state goes first.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ An element is wrong in every order if an update of it returned before the read b
 and no opposite update can come between the two.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An example of an initial value for each built-in model."""
 
-from __future__ import annotations
-
 INITIAL_VALUES = {  # the value, and replies that only an object with it can give
     "register": (0, [(("read", None), 0)]),
     "cas-register": ("a", [(("cas", ["a", None]), True), (("read", None), None)]),

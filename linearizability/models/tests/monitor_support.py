@@ -1,7 +1,5 @@
 """Feeds histories to monitors, and compares their findings with the search."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

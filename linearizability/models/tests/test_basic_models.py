@@ -1,7 +1,5 @@
 """Tests the verdicts, input errors and descriptions of set, counter, queue, stack and mutex."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

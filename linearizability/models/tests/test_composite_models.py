@@ -1,7 +1,5 @@
 """Tests the verdicts and descriptions of fenced locks, identifiers, banks, transactions and maps."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check

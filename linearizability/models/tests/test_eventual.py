@@ -1,7 +1,5 @@
 """The eventually consistent set and counter: examples, agreement with direct definitions, and the command."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Compares the fast paths with the general search and brute force, and checks that they apply where they should."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

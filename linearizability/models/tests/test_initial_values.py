@@ -1,7 +1,5 @@
 """Every built-in model accepts an initial value."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

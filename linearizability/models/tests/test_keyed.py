@@ -1,7 +1,5 @@
 """Any model for many keys: the verdict is that of each key by itself, and what cannot be split is refused."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from functools import cache

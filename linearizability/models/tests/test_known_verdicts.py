@@ -7,8 +7,6 @@ Steps are separated by a semicolon and come one after the other; calls joined by
 JSON; without a reply the call returned null, and ``?`` stands for a lost reply.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

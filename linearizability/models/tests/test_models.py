@@ -1,7 +1,5 @@
 """Tests the basic built-in models, the lookup of plug-ins, and the enforcement of the model contract."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.metadata import EntryPoint

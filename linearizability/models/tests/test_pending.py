@@ -1,7 +1,5 @@
 """In every model, a pending call is equivalent to one of unknown outcome."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator

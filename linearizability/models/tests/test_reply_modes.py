@@ -1,7 +1,5 @@
 """Tests ``--replies``: example verdicts, ignored replies, and agreement with brute force."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import HistoryError, ModelError, Verdict, check

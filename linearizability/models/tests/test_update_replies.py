@@ -1,7 +1,5 @@
 """Tests how each model interprets replies to updates, and the errors for unrecognized ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import HistoryError, Operation, Outcome, Verdict, check

@@ -3,8 +3,6 @@
 Removing transactions together with what they wrote never adds an anomaly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping, Sequence
 
 from linearizability.history import UNKNOWN, Operation, rewrite

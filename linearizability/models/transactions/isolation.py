@@ -1,7 +1,5 @@
 """Gives the verdict on a history of transactions at an isolation level."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Describes a transaction on one line, with only the steps that an anomaly involves."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 

@@ -10,8 +10,6 @@ or real-time edges. Elle has no forms of the two atomic levels. Strong session r
 sessions calls read atomic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Literal, NamedTuple, TypeAlias
 

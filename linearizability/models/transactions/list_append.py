@@ -1,7 +1,5 @@
 """The model ``list-append``: transactions on lists, checked against an isolation level."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import Any, TypeAlias

@@ -11,8 +11,6 @@ A committed element that nobody read comes after the whole order, so it counts a
 order among such elements, which makes any topological order of the graph a serial execution.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence

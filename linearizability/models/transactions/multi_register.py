@@ -8,8 +8,6 @@ If every value that was read names its writer, the checker of isolation levels d
 does. For other levels than strict serializability, see ``register_transactions``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeAlias

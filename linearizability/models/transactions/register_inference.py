@@ -16,8 +16,6 @@ The input of an operation is ``("txn", steps)`` with hashable keys and values, a
 that it read, as ``register_steps`` returns them.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Parses transactions on registers, for ``multi_register`` and ``register_transactions``."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 

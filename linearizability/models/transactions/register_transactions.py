@@ -3,8 +3,6 @@
 Its operations are those of ``multi_register``. A value that is read must have been written to its key only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any

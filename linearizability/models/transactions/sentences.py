@@ -1,7 +1,5 @@
 """Describes lists and the dependencies that they show. ``T12`` is the transaction whose call has the index 12."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from itertools import pairwise

@@ -6,8 +6,6 @@ strong session serializability of transactions that have one step each, so the c
 Unlike linearizability, the guarantee is not local: it can hold for each key and fail for all keys together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ call may omit the list. The reply repeats the steps with the lists filled in. Wi
 is its position in the history, in call order.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Turns histories into the events and growing files that a follower reads."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Long histories that grow: the work for a reply does not grow with them, and a violation at the end is found."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

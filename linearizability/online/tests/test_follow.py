@@ -1,7 +1,5 @@
 """Following a file that grows: stopped at the first violation and not before, ended by the mark or by an interrupt."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Following partitions: after every event they have the verdict of a check of all events so far."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

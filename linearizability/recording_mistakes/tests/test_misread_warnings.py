@@ -1,7 +1,5 @@
 """Histories that a model would misread are refused with the fix, and similar ones that are correct still pass."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import HistoryError, Model, Verdict, check

@@ -1,7 +1,5 @@
 """Small histories, their reports, and a parser that checks the guarantees of every page."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

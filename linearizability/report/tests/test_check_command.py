@@ -1,7 +1,5 @@
 """Runs the command that a report shows on the history that it shows."""
 
-from __future__ import annotations
-
 import html
 import importlib
 import json

@@ -1,7 +1,5 @@
 """Tests the order, the drawing and the plain text of a contradiction."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """Tests that the conflict, the warnings and each kind of anomaly stay visible, however much a history contains."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

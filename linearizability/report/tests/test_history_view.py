@@ -1,7 +1,5 @@
 """Tests the text, kinds and lanes that the charts show."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

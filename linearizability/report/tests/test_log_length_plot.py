@@ -1,7 +1,5 @@
 """The log length lies between the two lines of its plot, which cross where the time bounds conflict."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from itertools import pairwise

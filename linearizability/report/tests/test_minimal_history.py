@@ -1,7 +1,5 @@
 """A reproduction is a parsable, invalid history with the original violation."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A violation names its value, cuts no number in two, and names only operations that are in the file."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The page of a check: complete without a script, self-contained, harmless, well formed, and the same every time."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

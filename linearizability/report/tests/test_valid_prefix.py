@@ -1,7 +1,5 @@
 """The order before a violation is on the page, with its states."""
 
-from __future__ import annotations
-
 import re
 
 from linearizability.report.tests.fixtures import checked, done, history, page_of, without_script

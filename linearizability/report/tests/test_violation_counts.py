@@ -1,7 +1,5 @@
 """Counts of violations by class, and the headline of the page of a check."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The whole values of a page take little room. The tests in a browser check what it shows of them."""
 
-from __future__ import annotations
-
 import base64
 import random
 import zlib

@@ -1,7 +1,5 @@
 """Tests that a reason names the failed writes that explain a violation, and no others."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import replace

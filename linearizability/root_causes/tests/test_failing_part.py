@@ -1,7 +1,5 @@
 """Tests that the work after an invalid verdict does not grow with the rest of the history."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the picture of a stale read includes the write that it saw."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

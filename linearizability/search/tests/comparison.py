@@ -1,7 +1,5 @@
 """Compares the search engines and the fast checks with brute force."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Compares both engines and the fast checks with brute force on thousands of small histories."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Compares the guided search with the plain one, and bounds its work on many concurrent transactions."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Tests that the models keep the lookahead contract, and that pruning loses no order."""
 
-from __future__ import annotations
-
 import random
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that the search saves work on easy and keyed histories, and keeps its verdicts and limits."""
 
-from __future__ import annotations
-
 import time
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Tests which results and states a custom model's ``step`` may have."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """The replay rejects an invalid order, whichever search found it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests the escaping of untrusted text and the formatting of numbers."""
 
-from __future__ import annotations
-
 import json
 import unicodedata
 

@@ -1,7 +1,5 @@
 """Tests the command with unwritable standard streams: no traceback, and never the exit code for invalid."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Named tuples are kept apart in an object whose ``__eq__`` does not name its attributes itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import Model, Verdict, check

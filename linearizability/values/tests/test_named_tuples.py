@@ -1,7 +1,5 @@
 """Named tuples of different classes are different states, requests, replies and keys."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from dataclasses import dataclass, field, replace
 from random import Random

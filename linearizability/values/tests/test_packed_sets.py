@@ -1,7 +1,5 @@
 """Long reads take little memory, and neither a verdict nor a user's model can tell."""
 
-from __future__ import annotations
-
 import json
 import operator
 import random

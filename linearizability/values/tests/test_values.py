@@ -1,7 +1,5 @@
 """One equality of values in every model, and no Python notation in reasons."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -5,8 +5,6 @@ in the user's browser: against DNS rebinding, ``SecurityMiddleware`` accepts onl
 security policy forbids inline scripts, in case any text was not escaped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

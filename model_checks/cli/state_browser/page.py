@@ -4,8 +4,6 @@ Each page is built from the choices in its URL and every choice is a plain link,
 only adds keyboard shortcuts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from string import Template
 from urllib.parse import urlencode

@@ -5,8 +5,6 @@ them, so the server needs no sessions. A shared URL also holds a digest of the l
 specification leads elsewhere.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """``telegraft model check``: exit codes, JSON output and usage errors."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

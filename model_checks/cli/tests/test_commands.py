@@ -1,7 +1,5 @@
 """``telegraft model replay``, ``why`` and ``explore``: text and JSON output, exit codes and invalid input."""
 
-from __future__ import annotations
-
 import errno
 import json
 import signal

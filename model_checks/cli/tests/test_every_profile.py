@@ -1,7 +1,5 @@
 """A path of every profile can be saved, loaded, replayed and queried with ``why``."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 from pathlib import Path as File

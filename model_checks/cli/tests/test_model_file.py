@@ -1,7 +1,5 @@
 """``telegraft model check FILE``: verdicts, constants, saved paths, workers, and broken files."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

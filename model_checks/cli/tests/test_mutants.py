@@ -1,7 +1,5 @@
 """``telegraft model mutants``: each injected bug violates its property; the table, trace and HTML page."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

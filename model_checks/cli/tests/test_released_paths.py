@@ -1,7 +1,5 @@
 """Path files saved by release 0.1 still replay, and are written back with the same bytes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

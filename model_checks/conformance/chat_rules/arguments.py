@@ -1,7 +1,5 @@
 """Builds every command of the specification from values for its fields, so that a new command is included by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, TypeAlias, get_args, get_type_hints

@@ -9,8 +9,6 @@ references that were imported earlier are measured too. A function gets its own 
 taken, so the probes soon cost nothing. If a function cannot be found, its branches count as not taken.
 """
 
-from __future__ import annotations
-
 import ast
 import gc
 import inspect

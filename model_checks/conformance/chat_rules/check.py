@@ -4,8 +4,6 @@ The verdict is ``invalid`` if the state machine ever differs from the specificat
 every command was compared and every branch of the specification was taken.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections import Counter

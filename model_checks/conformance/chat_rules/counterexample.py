@@ -1,7 +1,5 @@
 """Shrinks a trace on which the two sides differ, and prints it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from itertools import combinations, permutations, product

@@ -1,7 +1,5 @@
 """The interface through which scenarios take steps. It stamps their writes as a leader does, and records the trace."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

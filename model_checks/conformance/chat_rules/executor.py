@@ -3,8 +3,6 @@
 As in a node, the transaction stays open between entries, so the rules work on buffered rows and warm caches.
 """
 
-from __future__ import annotations
-
 import traceback
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Compares the rules for a plug-in state machine. Both sides run the same small program, without a process."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Compares the reads that are not commands of the specification: catching up, searching, and the words of a text."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import msgspec

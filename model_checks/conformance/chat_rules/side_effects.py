@@ -4,8 +4,6 @@ Subscribers must hear of each change, erased data must leave the database and th
 which releases can read it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from telegraft.impl.chat.state_machine import ChatStateMachine

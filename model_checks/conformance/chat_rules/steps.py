@@ -1,7 +1,5 @@
 """The steps of a trace. They are plain data, so that any subsequence of a trace can be replayed and printed."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 

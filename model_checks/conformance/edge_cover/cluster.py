@@ -5,8 +5,6 @@ is one chunk, stored when the specification stores it, and a disk holds what the
 compares with the core's writes.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -16,8 +16,6 @@ The core sends entries in nearly every step, and each send is an edge of its own
 has sent nothing yet. An omitted message may be sent later, wherever the specification would send it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace

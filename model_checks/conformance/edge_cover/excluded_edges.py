@@ -6,8 +6,6 @@ edges, each with a condition under which its reason applies; reasons about timin
 separately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ several terms keep the ``restarts`` feature even without crashes, because only t
 requests, as the core does for a while. Growing clusters start with one voter and add a learner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

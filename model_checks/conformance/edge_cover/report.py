@@ -5,8 +5,6 @@ edge. It is *unknown* if an uncovered edge is unexplained, an action is never ta
 than half of the edges in reach are covered. Otherwise it is *valid*.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

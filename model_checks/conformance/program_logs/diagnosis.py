@@ -1,7 +1,5 @@
 """Explains why no state of the model fits a line of a log."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator

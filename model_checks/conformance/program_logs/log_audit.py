@@ -1,7 +1,5 @@
 """Extends the audit of a model to the states of a log, which lie far beyond the model's first ones."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import AbstractContextManager

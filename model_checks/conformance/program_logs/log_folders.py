@@ -1,7 +1,5 @@
 """Finds the logs in the folders that a user names, and the files there that hold steps which no check would see."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

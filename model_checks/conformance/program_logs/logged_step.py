@@ -1,7 +1,5 @@
 """One line of a program's log, and how it denotes an action of the model."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping
 from itertools import repeat

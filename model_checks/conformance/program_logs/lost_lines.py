@@ -4,8 +4,6 @@ A kill can fall between an effect and its line, so each kill may stand for one s
 account is inexact, it errs toward an excuse. That makes a log unknown, and never valid or invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """A user's model as the check of a log needs it: its settings, its safety properties and the names of its actions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ The lines wait in a temporary file, so a part costs only its name, their offsets
 A *shared* line lacks the field by which the log is split, and is a step of every part.
 """
 
-from __future__ import annotations
-
 import json
 from array import array
 from bisect import bisect

@@ -1,7 +1,5 @@
 """Reads the log of a program, with one JSON object per step."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A part is skipped only if following it would change nothing but what is replayed
 audit's sample of steps, and the model's examples of actions.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable
 from functools import lru_cache

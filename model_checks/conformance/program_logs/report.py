@@ -1,7 +1,5 @@
 """Presents the results of program logs as text, as JSON, and as a trace for the HTML page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Follows the runs of the model that a log records: the whole log, or each of its parts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, NamedTuple
 

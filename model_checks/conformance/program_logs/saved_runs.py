@@ -3,8 +3,6 @@
 A program may compare a saved state with its own by ``==``, so a class is named only if another would look the same.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ the violation counts only when no unmarked behavior is left, which a later line 
 The bounds of ``within`` do not apply. They keep model checking finite, and a real program exceeds them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from functools import reduce
 from itertools import chain, islice

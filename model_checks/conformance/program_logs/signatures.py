@@ -4,8 +4,6 @@ That is all of a line but its number, the name of its part, and the values of ke
 surveyed action or state has a field of its name. The survey may miss a field, so ``watched`` verifies that choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from hashlib import blake2b

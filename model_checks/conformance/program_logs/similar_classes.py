@@ -9,8 +9,6 @@ Records also need no name if a *tag* separates them: a field that is constant in
 The places are learned from examples, since a model need not declare any types.
 """
 
-from __future__ import annotations
-
 from collections import UserString, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence, Set
 from enum import Enum, Flag

@@ -4,8 +4,6 @@ Such a key may be the logger's own, as ``level`` and ``time`` often are, so it c
 value is not the model's, it may also show a bug, and the log is not valid either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Tells which classes a log has left open, since a program that has the wrong one would go unnoticed."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable
 from enum import Enum

@@ -1,7 +1,5 @@
 """Decides whether one log of a program is a behavior of a model."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

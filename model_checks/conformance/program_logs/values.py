@@ -4,8 +4,6 @@ JSON has no sets, enums or records, so the model's value decides how a logged on
 name its class, and then fits no other.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections import UserString
 from collections.abc import Collection, Mapping, Sequence, Set

@@ -4,8 +4,6 @@ A wrong answer could blame a correct program. So any node may have written any l
 the key ``node``, and an argument of the action always agrees with that key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Hashable, Iterable
 from typing import Any

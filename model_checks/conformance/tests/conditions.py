@@ -1,7 +1,5 @@
 """Finds the conditions in a function's source, and compiles the function with one of them changed."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Iterator

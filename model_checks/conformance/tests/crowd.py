@@ -1,7 +1,5 @@
 """A populated chat service, for tests of work that takes several log entries."""
 
-from __future__ import annotations
-
 from telegraft.model_checks.conformance.tests.lockstep_program import BothSides
 from telegraft.spec import chat as spec
 from telegraft.spec.chat import user_views

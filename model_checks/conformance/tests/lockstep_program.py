@@ -1,7 +1,5 @@
 """Base classes for examples that run on the state machine and its specification in lockstep."""
 
-from __future__ import annotations
-
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.snapshots import prepare_state
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep

@@ -1,7 +1,5 @@
 """The translation and comparison of the two sides of the chat's lockstep."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.impl.chat import commands, snowflake

@@ -1,7 +1,5 @@
 """Cases that random runs rarely reach: late, repeated and swapped read-index responses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -8,8 +8,6 @@ cluster do not count. A new decision therefore fails here until a rule covers it
 The detectors of damage have no such interface, so their decisions are derived from the conditions in their source.
 """
 
-from __future__ import annotations
-
 import pkgutil
 from functools import cache
 from importlib import import_module

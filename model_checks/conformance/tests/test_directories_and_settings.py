@@ -1,7 +1,5 @@
 """Directories, muting and password reset codes in lockstep with the specification, and their format."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

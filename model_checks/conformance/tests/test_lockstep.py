@@ -4,8 +4,6 @@ A run in which an action of the specification never occurs says nothing about it
 A seed that fails names the command that replays it (``lockstep_campaign``); Hypothesis prints a shrunk program.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

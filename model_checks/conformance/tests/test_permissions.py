@@ -1,7 +1,5 @@
 """The actions of ``spec/chat/permissions.py`` in lockstep, under both versions of the rules, with their queries."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.conformance.tests.lockstep_program import BothSides

@@ -4,8 +4,6 @@ The program carries out what the command lists: so hypothesis writes the program
 and some commands kill it themselves at their first attempt.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

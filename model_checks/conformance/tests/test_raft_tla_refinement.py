@@ -1,7 +1,5 @@
 """``telegraft.spec.raft`` with its features off is raft.tla in larger steps."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.conformance.raft_tla_refinement import NotRefined, Refinement

@@ -1,7 +1,5 @@
 """The search index against ``telegraft.spec.chat.texts.search``, a plain search of everything, over random programs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

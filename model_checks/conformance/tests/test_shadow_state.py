@@ -1,7 +1,5 @@
 """``LongLog`` behaves like a tuple."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

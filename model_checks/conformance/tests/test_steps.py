@@ -1,7 +1,5 @@
 """Commands with a step limit, in lockstep with the specification, which every step is compared with."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.impl.chat.tests.logs import stamp

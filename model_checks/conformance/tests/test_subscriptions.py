@@ -1,7 +1,5 @@
 """Subscriptions against ``spec/chat/subscriptions.py``, with subscribers that reconnect and lag, and injected bugs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import islice
 from random import Random

@@ -1,7 +1,5 @@
 """Unread counts in the state machine and in ``spec/chat/unread.py``: nothing hides a message, and work is bounded."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -8,8 +8,6 @@ All files are scanned once before validation, so an unreadable trace gets no ver
 records, so a trace may be larger than memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

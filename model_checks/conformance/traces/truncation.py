@@ -5,8 +5,6 @@ such a *gap*: it looks like a kill. The missing steps may have sent messages and
 cannot have undone a durable write.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

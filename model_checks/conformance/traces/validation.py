@@ -15,8 +15,6 @@ was ever elected. It is also unknown if a new incarnation starts with entries th
 node that never had a peer starts with a shorter log.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field

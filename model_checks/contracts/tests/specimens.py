@@ -1,7 +1,5 @@
 """Sample contracts for the tests, most with a flaw that must prevent a valid verdict."""
 
-from __future__ import annotations
-
 import os
 import sys
 

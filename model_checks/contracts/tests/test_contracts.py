@@ -1,7 +1,5 @@
 """Verdicts of contracts: faulty specimens, a few quick built-in contracts, and the command."""
 
-from __future__ import annotations
-
 import json
 import os
 import random
@@ -232,7 +230,7 @@ def drawn(contract):
     within = bounds_of(contract)
     kinds = {name: kind for name, kind in contract.predicate.__annotations__.items() if name != "return"}
     while True:
-        numbers = {name: draw.random() < 0.5 if kind == "bool" else number(draw) for name, kind in kinds.items()}
+        numbers = {name: draw.random() < 0.5 if kind is bool else number(draw) for name, kind in kinds.items()}
         if within(numbers):
             yield numbers
 

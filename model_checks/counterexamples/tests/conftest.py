@@ -1,7 +1,5 @@
 """Options of the counterexample tests."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """The counterexamples that the tests of texts, pages and path files share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace

@@ -1,7 +1,5 @@
 """A specification in which everything that can be a text is hostile: names, values, guards, sources, bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A strict HTML parser for tests: checks nesting and gives access to elements and text."""
 
-from __future__ import annotations
-
 from linearizability.report.tests import fixtures
 
 

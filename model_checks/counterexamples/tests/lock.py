@@ -9,8 +9,6 @@ Bugs, as constants: ``keeps_token`` (who gives the token away keeps it, so two s
 ``forgets_log`` (an entry of the log is overwritten).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import NamedTuple

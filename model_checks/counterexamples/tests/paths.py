@@ -1,7 +1,5 @@
 """Paths of the small specification, by their actions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.model_checks.counterexamples.tests import lock

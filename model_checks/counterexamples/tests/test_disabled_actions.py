@@ -1,7 +1,5 @@
 """Why an action is not enabled: the first guard that fails, for every action of every state of a path."""
 
-from __future__ import annotations
-
 from collections import namedtuple
 from types import SimpleNamespace
 from typing import Any

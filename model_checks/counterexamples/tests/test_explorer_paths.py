@@ -1,7 +1,5 @@
 """The explorer's paths survive saving and replay, and the independent property evaluation agrees with it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

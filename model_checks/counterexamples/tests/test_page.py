@@ -1,7 +1,5 @@
 """The HTML page of a trace is complete without JavaScript, escaped, well formed and deterministic."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

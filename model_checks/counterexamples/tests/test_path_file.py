@@ -1,7 +1,5 @@
 """Path files round-trip, and a changed file or specification is rejected at the first differing step."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path as File

@@ -1,7 +1,5 @@
 """The outcomes of each kind of property on a path, and weak fairness."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties

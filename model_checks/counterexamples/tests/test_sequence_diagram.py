@@ -1,7 +1,5 @@
 """The drawing that the model checker and the simulator share."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.counterexamples.sequence_diagram import (

@@ -1,7 +1,5 @@
 """State differences are complete (applying them gives the second value) and minimal."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import pytest

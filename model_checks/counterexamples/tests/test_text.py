@@ -1,7 +1,5 @@
 """Golden texts of traces, with assertions that regenerating the files cannot change."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

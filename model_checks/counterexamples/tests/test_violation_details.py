@@ -1,7 +1,5 @@
 """The description of a violation of each Raft property."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.counterexamples.property_results import describe_failure

@@ -4,8 +4,6 @@ The reduction is sound if all states of an orbit lead to the same orbits, and if
 So a model may break a tie by a server's number, and may have one property per server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import cycle, islice
 from random import Random

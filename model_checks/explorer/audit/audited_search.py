@@ -3,8 +3,6 @@
 A mistake in the model does not end the search, because a violation whose path can be replayed is still one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass, replace

@@ -1,7 +1,5 @@
 """Measures the work of a call in lines of Python, which is the same on every machine, unlike its time."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from types import FrameType

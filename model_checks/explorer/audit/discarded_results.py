@@ -4,8 +4,6 @@ Such a call has no effect, so its action changes less than its author meant. The
 action may also leave the state as it is.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Sequence
 from functools import cache, lru_cache

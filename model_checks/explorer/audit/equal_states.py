@@ -1,7 +1,5 @@
 """Tells why two states that are equal in Python look different."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from numbers import Number
 from typing import Any

@@ -4,8 +4,6 @@ The exception has ended the search, perhaps in a worker. So the search runs agai
 invariant that the model does not raise. Its counterexample is the path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace

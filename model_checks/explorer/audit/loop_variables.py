@@ -5,8 +5,6 @@ all three properties test ``s[2]``. There are two kinds of evidence: the variabl
 yielded, or two properties have predicates that cannot be told apart.
 """
 
-from __future__ import annotations
-
 import ast
 import dis
 from collections.abc import Hashable, Iterable, Iterator

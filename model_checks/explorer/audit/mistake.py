@@ -1,7 +1,5 @@
 """A mistake in a model."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -8,8 +8,6 @@ paths, and those that ``audit.sampler`` picks during a search. Whatever could ma
 ``Mistake``. An exception of the model is left to the search, which may never get that far.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

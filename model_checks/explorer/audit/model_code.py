@@ -1,7 +1,5 @@
 """Finds the code of a model, which may be spread over several of the user's modules."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import linecache

@@ -1,7 +1,5 @@
 """Calls all functions of a model on one state, so that their answers can be compared or an exception located."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ symmetry. Of the states in the first level with that occasion it keeps the small
 the hash seed nor on the number of workers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Finds the functions in a model's imported modules that nothing in the model can call."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 The first call uses it up. In later calls, ``all`` over it is true, ``any`` is false, and a loop offers no action.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A group that lacks a part which its actions use may be wrong in a single state, 
 costs about as much as a search without groups. A model avoids that by omitting those functions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any
 

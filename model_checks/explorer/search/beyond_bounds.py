@@ -6,8 +6,6 @@ a visited state leads to it. So it must satisfy the invariants, as in TLC, altho
 An invariant that raises an exception there has no value, since a model need not be defined beyond its bounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any

@@ -10,8 +10,6 @@ To rebuild a counterexample, follow the predecessor slots back to an initial sta
 choosing the successor that has the next fingerprint.
 """
 
-from __future__ import annotations
-
 import os
 from array import array
 from collections.abc import Iterable

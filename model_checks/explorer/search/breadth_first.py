@@ -9,8 +9,6 @@ the others through a ``Communicator`` (see ``workers``). Every state has one own
 depend on the number of processes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

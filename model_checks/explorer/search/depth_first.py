@@ -5,8 +5,6 @@ Each state (under symmetry, each orbit) is expanded once, so an exhaustive run a
 not exhaustive.
 """
 
-from __future__ import annotations
-
 from telegraft.model_checks.explorer.notation import action_name
 from telegraft.model_checks.explorer.search.search_base import PathSearch
 from telegraft.model_checks.explorer.transitions.transition_system import Successor

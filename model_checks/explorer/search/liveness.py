@@ -24,8 +24,6 @@ Every behavior waits forever, so a step out of the bounds from any visited state
 Symmetry is rejected because a cycle of orbits need not be a cycle of states.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ Under symmetry the levels hold orbit representatives, and ``path_through_orbits`
 states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

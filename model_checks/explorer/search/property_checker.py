@@ -8,8 +8,6 @@ Of several violations, the first property is reported, then the state with the s
 depend on the order of the search.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Base classes of the searches, which hold their inputs and collect their results."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """Runs the kind of search that was asked for on a transition system."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal

@@ -6,8 +6,6 @@ exceed the bounds are counted but not taken. The same seed gives the same runs.
 Counterexamples are not the shortest. Finding no violation proves nothing, so the verdict is then unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from random import Random
 

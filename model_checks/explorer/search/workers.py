@@ -12,8 +12,6 @@ Only worker 0 returns; it gathers the other workers' levels if a path is needed.
 the search fails. A multithreaded process cannot fork safely, so it searches without workers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import marshal

@@ -4,8 +4,6 @@ The explorer forks only in a process with one thread, and a pytest process has o
 faulthandler, trio's thread cache).
 """
 
-from __future__ import annotations
-
 import functools
 import pickle
 import subprocess

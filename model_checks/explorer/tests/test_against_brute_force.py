@@ -1,7 +1,5 @@
 """On random small graphs, the explorer agrees with brute force."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import combinations

@@ -1,7 +1,5 @@
 """The model checker's state counts, verdicts and counterexamples, on published and small models."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

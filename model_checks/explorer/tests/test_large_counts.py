@@ -1,7 +1,5 @@
 """Exact state counts of large models."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.explorer.explore import explore

@@ -1,7 +1,5 @@
 """Each value has one canonical text, the same in every process, which parses back to it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

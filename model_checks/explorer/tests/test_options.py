@@ -1,7 +1,5 @@
 """Invalid options are rejected, and a run gives the same bytes in any process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

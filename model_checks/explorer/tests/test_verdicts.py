@@ -1,7 +1,5 @@
 """No verdict is valid by accident: waits that end at a bound, ambiguous predicates, and deadlocks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from fractions import Fraction
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Tiny specifications for testing the explorer."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import permutations as orders

@@ -17,8 +17,6 @@ Ids follow discovery order and mean nothing outside a run. ``workers`` keeps the
 a part is numbered together with all its permutations, so permuting never finds an unknown part.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """The transition system of a model that has only the five functions. It is the reference for ``GroupedSystem``."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from itertools import islice

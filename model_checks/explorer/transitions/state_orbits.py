@@ -5,8 +5,6 @@ member's images are remembered. Storing them would give up the memory that symme
 only each image's hash and the permutation that made it, and one call of ``permute`` confirms a hit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 

@@ -13,8 +13,6 @@ The result minimizes (fixed parts, moving parts) among the permutations that sor
 orbit. Both selections and the permuted part ids are cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from operator import getitem, itemgetter

@@ -7,8 +7,6 @@ Under symmetry, ``canonical`` maps a key to its orbit's representative. ``steps`
 because it is cheaper to check first whether the key itself is known.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Every guard of ``telegraft.spec.raft`` is needed by a default profile, or documented as not needed for safety."""
 
-from __future__ import annotations
-
 import ast
 import tomllib
 from pathlib import Path

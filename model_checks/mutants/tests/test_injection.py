@@ -1,7 +1,5 @@
 """An injected bug is active only inside the ``with`` block."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.mutants import (

@@ -3,8 +3,6 @@
 ``telegraft verify`` checks that they hold on the current rules.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.explorer.explore import explore

@@ -1,7 +1,5 @@
 """Every model is explored to its end, in its small size, and everything holds."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks import profiles

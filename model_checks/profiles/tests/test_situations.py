@@ -1,7 +1,5 @@
 """A profile is valid only if it reaches its subject: its situations, the end of its prefix, its liveness goals."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.explorer.explore import explore

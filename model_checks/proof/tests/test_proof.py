@@ -1,7 +1,5 @@
 """The proof needs every guard, assumes nothing contradictory, and refuses what it cannot translate."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -5,8 +5,6 @@ second compaction. Here, each *episode* starts from a working cluster, sets up s
 random. The limits are low and differ between seeds, so that each of them is reached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar, Literal, TypeAlias, get_args

@@ -13,8 +13,6 @@ A failing run prints the command that replays its seed, with every action and th
 ``--runs N`` runs N consecutive seeds and prints only counts of the events that they reached.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass

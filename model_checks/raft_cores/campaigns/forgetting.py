@@ -1,7 +1,5 @@
 """Simulates nodes that lose durable state and are replaced by their next incarnations, among other changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """Simulates lease reads in a cluster whose clocks drift within the assumed bound."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import permutations

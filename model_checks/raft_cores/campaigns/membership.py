@@ -1,7 +1,5 @@
 """Simulates membership changes in a cluster under random faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

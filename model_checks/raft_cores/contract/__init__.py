@@ -5,8 +5,6 @@ nothing but the events and effects of one core, so they hold for bare cores and 
 bounds and causes are those of ``telegraft.spec.raft.obligations``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from telegraft.impl.raft import Core

@@ -1,7 +1,5 @@
 """Checks when a core changes its term, stands for election, votes and wins (paper 5.2, dissertation 4.2.3 and 9.6)."""
 
-from __future__ import annotations
-
 import math
 
 from telegraft.impl.raft.events import Contact, Effects, Event, Tick

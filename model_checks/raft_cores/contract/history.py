@@ -1,7 +1,5 @@
 """Records what one core has been told: the time, which of its writes are durable, and its followers' responses."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

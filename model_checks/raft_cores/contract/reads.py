@@ -1,7 +1,5 @@
 """Checks that a core answers each read once: when a quorum, a lease or its leader confirms it (dissertation 6.4)."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.events import Effects, Event, Read, Token, Withdraw
 from telegraft.impl.raft.leader import Leader
 from telegraft.impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse

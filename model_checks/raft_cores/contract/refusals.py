@@ -1,7 +1,5 @@
 """Compares a core's answers to proposals, membership changes and transfers with the causes for refusing them."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token, Transfer
 from telegraft.impl.raft.messages import NOBODY, Member, NodeId, TimeoutNow
 from telegraft.model_checks.raft_cores.contract.history import History

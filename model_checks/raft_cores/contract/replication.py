@@ -1,7 +1,5 @@
 """Checks that a core sends, acknowledges, commits and applies entries as soon as it may, and no sooner."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.durability import MAX_HELD_MESSAGES
 from telegraft.impl.raft.events import Effects, Event, Forgot, Loaded, Unreachable
 from telegraft.impl.raft.leader import Leader

@@ -1,7 +1,5 @@
 """Compares the chunks that a core sends and acknowledges with the obligations of a snapshot transfer."""
 
-from __future__ import annotations
-
 from telegraft.impl.raft.events import ChunkStored, Effects, Event, Unreachable
 from telegraft.impl.raft.leader import Leader
 from telegraft.impl.raft.messages import AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, NodeId

@@ -1,7 +1,5 @@
 """Each invariant check of the simulation fails when a member's state or messages are tampered with."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -52,8 +52,6 @@ hash a repeated password change.
 at most once per ``USE_STEP_MS``, so most commands leave the session unchanged.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from telegraft.spec.chat import bots

@@ -11,8 +11,6 @@ A claim makes a user an administrator, registers a new one even if registration 
 of an existing administrator. Each use ends all claims.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat.account_rules.sessions import (
     may_administer,

@@ -4,8 +4,6 @@
 A command works in *phases*. Each returns the new state and whether it is finished; only then does the next one begin.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 

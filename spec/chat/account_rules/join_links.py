@@ -11,8 +11,6 @@ Links expire by *clock time*: the latest stamp, without the offset of the latest
 the days during which the cluster was switched off. A clock that jumps ahead thus ends links early, which is harmless.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat.account_types import (
     CreateJoinLink,

@@ -7,8 +7,6 @@ An endpoint has one subscription, so a browser in which another user subscribes 
 A subscription's *position* is the id up to which messages need no push. It lets a new leader continue, and only grows.
 """
 
-from __future__ import annotations
-
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat.account_types import (
     Done,

@@ -1,7 +1,5 @@
 """Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``accounts``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

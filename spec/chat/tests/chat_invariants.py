@@ -4,8 +4,6 @@ A program is a list of commands in symbols (the second user, the first chat), so
 carries it out and checks every invariant after every step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The chat specification: invariants over random programs, and example scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -4,8 +4,6 @@ A mention is ``@`` and a whole username, in any case. It is not part of a word, 
 code, and not escaped with a backslash. Letters of scripts that attach particles or use no spaces may touch it.
 """
 
-from __future__ import annotations
-
 import re
 
 MAX_MENTIONS = 50

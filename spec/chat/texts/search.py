@@ -12,8 +12,6 @@ and a Hebrew or Arabic word without its attached conjunction, preposition or art
 This module scans every message. The implementation uses an index and must return the same results.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator, Sequence

@@ -7,8 +7,6 @@ its own settings. Where a choice only affects speed, the obligation is a bound, 
 The model checker does not explore obligations. They are compared with the steps of running cores.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from telegraft.spec.language import Disabled

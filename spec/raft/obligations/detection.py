@@ -4,8 +4,6 @@ Such things come from a disk that has lost data unnoticed. Each rule has two hal
 decided from the whole logs. An alarm is owed if what the server holds and receives is enough to prove it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """When a server stands for election (paper 5.2, dissertation 3.10)."""
 
-from __future__ import annotations
-
 from telegraft.spec.raft.obligations import Breach
 
 

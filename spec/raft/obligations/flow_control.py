@@ -1,7 +1,5 @@
 """Bounds on what a leader sends and holds, and the progress that it owes within them (dissertation 10.2)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """How long a leader stays in office: heartbeats, check-quorum and a hung disk (paper 5.2, dissertation 6.2)."""
 
-from __future__ import annotations
-
 from telegraft.spec.raft.obligations import Breach, Timing
 from telegraft.spec.raft.rules import all_members, is_quorum
 from telegraft.spec.raft.state import Configuration, Id

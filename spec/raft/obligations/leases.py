@@ -1,7 +1,5 @@
 """Both sides of a lease: the promise of a voter, and the time for which a leader relies on it (dissertation 6.4.1)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection
 

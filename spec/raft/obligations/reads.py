@@ -1,7 +1,5 @@
 """When a server asks for the confirmation of a read (dissertation 6.4). ``refusals`` says when it may give up."""
 
-from __future__ import annotations
-
 from telegraft.spec.raft.obligations import Breach, Timing
 
 REPEAT_TIMEOUTS = 2

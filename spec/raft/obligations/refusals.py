@@ -1,7 +1,5 @@
 """A server refuses a request exactly if it has a cause, and names one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 

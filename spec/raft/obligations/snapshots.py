@@ -1,7 +1,5 @@
 """What describes a snapshot, and how it is sent in chunks (paper section 7, figure 13)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

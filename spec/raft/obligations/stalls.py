@@ -14,8 +14,6 @@ The rules only make a server step down or abstain, which the actions allow at an
 them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from telegraft.spec.raft.obligations import Breach, Timing

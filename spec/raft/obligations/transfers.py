@@ -1,7 +1,5 @@
 """Leadership transfer: its cause, its target and its deadline (dissertation 3.10)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

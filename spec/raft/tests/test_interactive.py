@@ -1,7 +1,5 @@
 """``telegraft.spec.raft.interactive``, and the examples in the Raft tutorial that use it."""
 
-from __future__ import annotations
-
 import doctest
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Raft specification: small examples, symmetry, and agreement of its plain and decomposed forms."""
 
-from __future__ import annotations
-
 import doctest
 import functools
 import random

@@ -1,7 +1,5 @@
 """raft.tla in Python: guards with names, dead variables, the one deviation, and renaming."""
 
-from __future__ import annotations
-
 import functools
 from itertools import islice
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """The benchmark of all models: its figures, its handling of verdicts, and its command."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter

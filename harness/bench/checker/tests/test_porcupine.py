@@ -1,7 +1,5 @@
 """The comparison with Porcupine: rows, targets, messages about missing inputs, and the comparison of verdicts."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The scaling benchmark: its histories, results, plot and command."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The benchmark of whole processes: its verdicts, ratios and targets."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

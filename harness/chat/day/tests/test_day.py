@@ -1,7 +1,5 @@
 """The parts of the scripted day that need no cluster: write gaps, membership changes and the audit."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A short scripted day with real nodes."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 ``harness/tests/manual/test_tutorials.py`` examines the files of a valid run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -5,8 +5,6 @@ operation of unknown outcome is tried with every id that occurs anywhere in the 
 may also never happen. It shares neither the records' codec nor the exceptions for old releases with the oracle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 from typing import Any

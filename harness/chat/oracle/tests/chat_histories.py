@@ -8,8 +8,6 @@ calls lose their reply: their outcome is unknown, and they may have taken effect
 never. Some transactions are used again, by the same or another client, with the same body or another one.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections import defaultdict

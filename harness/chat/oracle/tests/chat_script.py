@@ -1,7 +1,5 @@
 """Hand-written and tiny chat histories for the oracle's tests, and a helper that checks them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ Every field gets other values, also inside the items of a list. Every list gets 
 or one more. The reply also turns into each other type. Whether the specification forbids the result is left open.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Iterator
 from typing import Any, NamedTuple, get_args, get_origin

@@ -1,7 +1,5 @@
 """The records of a history, converted without ``history_records``, so that a test does not share a bug with it."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, get_args, get_origin, get_type_hints
 

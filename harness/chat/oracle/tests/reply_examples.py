@@ -1,7 +1,5 @@
 """Short histories without concurrency. Together, their last calls get every reply of every command."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Each anomaly gets its class, and the few operations that cannot all be true."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A check of a long chat history keeps its deadline, also if the history is unusual or invalid."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each history takes the way of a run's: ``reply_record``, JSON Lines, the reader, and the check.
 """
 
-from __future__ import annotations
-
 import io
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """A record keeps exactly what the service replied, however wrong that is, and a malformed one is refused."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -1,7 +1,5 @@
 """``Service`` is ``without_accounts.apply``: the same commands get the same replies, one by one."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

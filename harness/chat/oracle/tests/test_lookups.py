@@ -1,7 +1,5 @@
 """Look-ups of users in a history: the right ones are explained, and each kind of wrong answer is found."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check

@@ -1,7 +1,5 @@
 """The chat model accepts valid histories, rejects invalid ones, and agrees with a brute force."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Line n of the file is the result for ``history(n)``: ``valid``, or the anomaly c
 After an intended change to the generators or the oracle, run this module to rewrite the file, and review the diff.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Histories in which removals revoke invitations, and users decline or are banned."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The specification behind the protocol of a caller: a service that is right by definition, for tests of workloads."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

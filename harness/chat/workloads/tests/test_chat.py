@@ -1,7 +1,5 @@
 """The chat workload against the specification itself, in virtual time: what it does, and what its history shows."""
 
-from __future__ import annotations
-
 import io
 import json
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """From the service's answer over HTTP to the verdict: what the service denies it must not have done."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 from typing import Any

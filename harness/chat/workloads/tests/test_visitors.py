@@ -1,7 +1,5 @@
 """The visitors' calls against the OpenAPI description, and their checks of plain requests."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

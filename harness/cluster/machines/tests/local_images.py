@@ -1,7 +1,5 @@
 """Builds images for tests from the programs of this machine."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """A cut between nodes closes exactly the valves that carry traffic in that direction."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.harness.cluster.network.links import CLIENTS, Links, dedicated_routes

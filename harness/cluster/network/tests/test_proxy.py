@@ -1,7 +1,5 @@
 """The proxy over memory streams: forwarding, cuts, healing and limits."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import AsyncIterator

@@ -7,8 +7,6 @@ changed at the next sync, but a dropped page has not, the page is kept and the r
 time changes, so any retry on a mapped file has that result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES, Content

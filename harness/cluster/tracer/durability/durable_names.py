@@ -9,8 +9,6 @@ the changes that it needs, so that the result is a tree in which no rename is ha
 - for a move of a directory, or of a file with a durable name, the path to its destination.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ must announce its own reads. Before Linux 6.10 it also reports the tracer's ``O_
 flushed too early, which the kernel's write-back can do as well.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

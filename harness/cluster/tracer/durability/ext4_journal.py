@@ -11,8 +11,6 @@ Losing more is not always harsher: undoing a compaction's rename brings back the
 never synced. So some power losses follow the timer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

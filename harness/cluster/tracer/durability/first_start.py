@@ -6,8 +6,6 @@ last power loss takes such things. The earlier ones treat them as a plain kill d
 What a node creates for its first client comes too late to be spared, such as the log of a standalone ZooKeeper 3.8.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import NamedTuple
 

@@ -12,8 +12,6 @@ Wherever the harness cannot tell whether something is durable, it keeps it and r
 - In a partial loss, pages do not tear, and a file that has shrunk is entirely old or entirely new.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

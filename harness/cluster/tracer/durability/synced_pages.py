@@ -4,8 +4,6 @@ Stores into a mapping are no calls, so only the file's pages tell whether it has
 enough, which keeps files that never enter the directory from filling the memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

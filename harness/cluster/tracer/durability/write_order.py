@@ -10,8 +10,6 @@ Stores into a mapping cannot be seen. They count as older than any call, and the
 header is usually first in its file, and written last.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

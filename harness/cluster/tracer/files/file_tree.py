@@ -1,7 +1,5 @@
 """Copies the names and the file contents of a directory tree into memory, and writes them back."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """Reads the files of a directory again and again, and replaces them with an image, at the cost of what differs."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections import Counter

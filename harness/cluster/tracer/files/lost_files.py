@@ -1,7 +1,5 @@
 """Describes what a power loss or a start has changed in a node's directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple

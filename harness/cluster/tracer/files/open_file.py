@@ -1,7 +1,5 @@
 """Gives the tracer its own reference to a file that a traced program uses."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -4,8 +4,6 @@ Below ``/proc/PID/root``, the kernel would resolve absolute links and ``/proc/se
 does not help, as it can neither start at a working directory nor follow the links in ``/proc/PID/fd``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

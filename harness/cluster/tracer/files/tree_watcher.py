@@ -3,8 +3,6 @@
 Inotify tells which names to look up again, so the cost depends on the number of changes and not on that of files.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import time

@@ -1,7 +1,5 @@
 """Decodes the system calls at which kills are aimed, and recognizes programs that would not work under a tracer."""
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

@@ -6,8 +6,6 @@ notification cannot promise that, and does not show when a call returns.
 A tracer must be a process of its own: any ``waitpid`` of the programs' parent would consume their stops.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """Lists the system calls that a traced node cannot make. Some programs do without them, and others die."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from telegraft.harness.cluster.tracer.system_calls.ptrace import ATTACH, SEIZE, TRACEME, Call

@@ -3,8 +3,6 @@
 All other calls run at full speed. The filter passes to every descendant of the process that installs it.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

@@ -1,7 +1,5 @@
 """Lists the system calls that change files or make them durable, and decodes their arguments."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

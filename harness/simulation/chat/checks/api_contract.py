@@ -1,7 +1,5 @@
 """Checks the headers and bodies of responses against the OpenAPI description and the rules for all routes."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

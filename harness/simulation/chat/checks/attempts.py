@@ -13,8 +13,6 @@ Subscriptions and a user's state machine get only the last of these checks here;
 their authorization.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar

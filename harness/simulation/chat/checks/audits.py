@@ -5,8 +5,6 @@ A stale cache shows only if one node is asked the same question before and after
 It also fills the caches, so some plans have none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Any

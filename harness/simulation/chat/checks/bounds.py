@@ -3,8 +3,6 @@
 Each component asserts the bounds of its own queues and caches. ``core.contract`` checks those of the Raft core.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Checks that planned operations disturb no client."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 from typing import Any

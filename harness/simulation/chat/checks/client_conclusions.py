@@ -1,7 +1,5 @@
 """Checks what the client library tells its caller: it may report that a write failed only if every attempt did."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial

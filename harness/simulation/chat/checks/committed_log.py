@@ -3,8 +3,6 @@
 A simulation sees each entry as it is applied, so there is no order to search for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Any

@@ -4,8 +4,6 @@ Work succeeds within a stated number of round trips, plus the time that its byte
 starts an election, and a node that stays ready serves reads.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager

@@ -6,8 +6,6 @@
 - A token is trusted no longer than the cache allows, and its use is recorded once an hour.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks that an idle node holds nothing for requests, and uses no more of its disk than its options allow."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from functools import partial

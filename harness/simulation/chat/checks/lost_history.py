@@ -4,8 +4,6 @@ Nothing can repair that, and most other checks would fail. So this is the last p
 not observe. The node with the lost entries must raise a lasting alarm and keep them, and the others must go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -3,8 +3,6 @@
 These *probes* may share a log entry. The state machine always rejects them, so they do not disturb the clients' model.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from random import Random
 

@@ -5,8 +5,6 @@ was not refused, or is a step of a repair. A status or a view of the cluster was
 A backup holds the committed state at its index.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ A connection is served by one task, so the calls that a task makes before it wri
 on that socket. So do those of its children, which store the chunks of an upload.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks that healthy nodes serve writes and reads, and that they do so without waiting for a timer."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from dataclasses import replace

@@ -8,8 +8,6 @@ and keep-alives. It must send something within ``PATIENCE_TICKS`` and a few late
 read of its state or cannot reach the client, or the client is not reading.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks that one wrong clock dates nothing in the future, and that wrong clocks do no harm once they are corrected."""
 
-from __future__ import annotations
-
 import trio
 
 from telegraft.harness.chat.replay.specified_log import CommittedWrite

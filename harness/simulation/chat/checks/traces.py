@@ -1,7 +1,5 @@
 """Reads the traces that nodes have recorded, and checks that each holds the steps of every process, in order."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import groupby
 

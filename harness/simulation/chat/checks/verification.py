@@ -1,7 +1,5 @@
 """Checks that the operator's tool tells a correct database from a changed one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from contextvars import Context

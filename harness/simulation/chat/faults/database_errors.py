@@ -1,7 +1,5 @@
 """Fails one SQLite call of a running node. The node may retry it, refuse a request or stop, but lose nothing."""
 
-from __future__ import annotations
-
 import sqlite3
 
 import trio

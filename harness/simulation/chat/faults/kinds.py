@@ -1,7 +1,5 @@
 """Lists the kinds of faults that a plan of the chat can name."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.chat.faults import database_errors, state_damage
 from telegraft.harness.simulation.chat.faults.second_bootstrap import bootstrap_again
 from telegraft.harness.simulation.faults import call_errors, disks, network, processes, snapshots, sockets

@@ -4,8 +4,6 @@ This is a machine that starts without its volume and is initialized again. Its r
 The stray node has another client port, because no node can keep clients from using the wrong cluster.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Mapping
 from functools import partial

@@ -3,8 +3,6 @@
 Faults of the cluster seldom hit a particular step of a request, such as the third page of an export.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial

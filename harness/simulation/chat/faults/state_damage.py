@@ -5,8 +5,6 @@ other checks apply as usual. A running node serves from its state until the next
 that no client reads, and that shows wherever the state is copied.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from functools import partial

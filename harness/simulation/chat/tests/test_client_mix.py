@@ -1,7 +1,5 @@
 """The client side of drawn plans, and the routes that its runs cover."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

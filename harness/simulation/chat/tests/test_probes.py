@@ -1,7 +1,5 @@
 """The probes of the API's validation, and the check of responses against the OpenAPI description."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl
 
 import pytest

@@ -1,7 +1,5 @@
 """Lists the workloads that a plan can name."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.chat.workloads import distance, raft
 from telegraft.harness.simulation.chat.workloads.api.catalog import API_WORKLOADS
 from telegraft.harness.simulation.chat.workloads.expiry import abandon_uploads

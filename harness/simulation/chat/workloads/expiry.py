@@ -3,8 +3,6 @@
 Each step is an hour during which all nodes are down. Waiting would cost too much, and nodes ignore a clock's jump.
 """
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

@@ -4,8 +4,6 @@ A workload is a coroutine that puts one subsystem under pressure. It starts toge
 cluster's recovery is checked once it has returned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from random import Random

@@ -1,7 +1,5 @@
 """Checks the promises of a single node that a retry or the next heartbeat would hide from its clients."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.checks.node import contract, requests
 from telegraft.harness.simulation.checks.node.readiness import ReadinessCheck
 from telegraft.harness.simulation.checks.node.ticks import TickCheck

@@ -1,7 +1,5 @@
 """Holds the core of a whole node to the same contract as the bare cores."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.impl.raft import Core

@@ -1,7 +1,5 @@
 """Checks that a node that cannot serve says so, and gives up its leadership."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.checks.node.watch import Watch
 from telegraft.impl.node.alarms import FENCED
 from telegraft.impl.raft import Core

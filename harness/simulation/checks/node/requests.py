@@ -3,8 +3,6 @@
 ``checks.attempts`` and ``probes`` compare the outcomes of writes with the log.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from functools import partial

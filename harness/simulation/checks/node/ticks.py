@@ -1,7 +1,5 @@
 """Checks that a core's clock keeps pace with the true time, and does not race after a pause. Leases need both."""
 
-from __future__ import annotations
-
 import math
 
 from telegraft.harness.simulation.checks.node.watch import Watch

@@ -1,7 +1,5 @@
 """Runs checks of a process at a later time, when all of its tasks wait. A pause of the process defers them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

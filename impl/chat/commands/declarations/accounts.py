@@ -1,7 +1,5 @@
 """Declares the commands for accounts, sessions, administrators and erasure."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

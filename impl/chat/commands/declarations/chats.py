@@ -1,7 +1,5 @@
 """Declares the commands for users, chats, messages and membership."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

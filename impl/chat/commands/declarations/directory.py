@@ -1,7 +1,5 @@
 """Declares the queries that list users, administrators and open chats."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Declares the commands that upload, send, read and remove files, and their limits."""
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Declares the commands for join links, with which a person registers and joins chats, and their limits."""
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Declares the commands for the plug-in state machine."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

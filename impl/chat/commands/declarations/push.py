@@ -1,7 +1,5 @@
 """Declares the commands for the Web Push subscriptions of login sessions."""
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """Defines the schema versions and the decorator that declares a command, and collects the declarations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType, UnionType
 from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args

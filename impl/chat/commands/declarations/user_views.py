@@ -1,7 +1,5 @@
 """Declares the commands for what each user sees: markers, mentions, timelines, invitations and profiles."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

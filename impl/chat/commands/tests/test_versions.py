@@ -1,7 +1,5 @@
 """A version of the commands means the same in every release that knows it."""
 
-from __future__ import annotations
-
 import shutil
 from itertools import product
 from pathlib import Path

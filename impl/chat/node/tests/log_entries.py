@@ -1,7 +1,5 @@
 """Reads the entries of a node's log."""
 
-from __future__ import annotations
-
 
 def entries_after(node, index):
     """The schema versions of the commands in a node's log."""

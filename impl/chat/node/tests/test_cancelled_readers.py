@@ -1,7 +1,5 @@
 """Backups and searches that are cancelled at any moment leave no read transaction open."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The membership rules through the API of a cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Concurrent writes share a log entry, and each keeps its own deadline and outcome."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from functools import partial
 from itertools import product

@@ -1,7 +1,5 @@
 """Large deletions through the API of a cluster: across a change of leader, and beside a node of an earlier release."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Nodes of two releases in one cluster: each command waits until all members know it, with all that it holds."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Sequence numbers have no gaps, so every number outside the runs is an item of th
 serve as well, but every plain message would pay for it. See ``telegraft.impl.chat.store.derived_tables.derived``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ does so with another ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds them aft
 Releases that derive different tables thus have the same state. The cost is that every node indexes every message.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -16,8 +16,6 @@ A summary's ``mentions`` counts only mentions by name, because a bot that answer
 ``@all``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Any, Final

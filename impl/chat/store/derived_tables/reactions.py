@@ -7,8 +7,6 @@ statement. See ``telegraft.impl.chat.store.derived_tables.derived``.
 In all three tables, ``about`` is the number of the message, and ``reaction`` is what the spellings share.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

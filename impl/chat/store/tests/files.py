@@ -1,7 +1,5 @@
 """Helpers that copy and inspect database files."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from pathlib import Path

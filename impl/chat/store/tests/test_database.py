@@ -1,7 +1,5 @@
 """The file behind the state machine: crashes, copies, replays, and files that must not be touched."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import subprocess

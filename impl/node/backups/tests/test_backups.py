@@ -1,7 +1,5 @@
 """Complete nodes serve their snapshots as backups, in virtual time."""
 
-from __future__ import annotations
-
 import errno
 from contextlib import suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """Recovery of a data directory whose log, snapshot and state disagree after a crash."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

@@ -1,8 +1,6 @@
 """Complete nodes on disks without space, in virtual time: writes are refused or wait, reads go on, and with room again
 everything goes on by itself."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

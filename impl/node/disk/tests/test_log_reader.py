@@ -1,7 +1,5 @@
 """A node keeps a bounded part of its log in memory, and reads the rest from disk for lagging members and replays."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Nodes whose log is damaged or rolled back are fenced and repaired, and lose no acknowledged write."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from dataclasses import replace
 from io import BytesIO

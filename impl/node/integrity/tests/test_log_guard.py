@@ -1,7 +1,5 @@
 """A node that may have forgotten votes, voters or entries never passes for healthy, and keeps its evidence."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Clusters that share a name and addresses, but not a bootstrap."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """What a node knows about the releases of members that are down."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from structlog.testing import capture_logs

@@ -1,7 +1,5 @@
 """Changes of the cluster in virtual time: growing, shrinking, replacing, and directories that are not a member's."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

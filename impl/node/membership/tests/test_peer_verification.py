@@ -1,7 +1,5 @@
 """Which peers a node accepts while two incarnations of one node are running."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import product
 from random import Random

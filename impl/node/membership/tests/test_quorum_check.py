@@ -1,7 +1,5 @@
 """The leader refuses membership changes that would leave no reachable quorum. Complete nodes in virtual time."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """What an overloaded leader refuses, in virtual time."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The applier with the chat's state machine: SQLite's errors, batches, fairness among queries, and idle time."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

@@ -1,7 +1,5 @@
 """Request futures: each gets one outcome, which may be a timeout."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

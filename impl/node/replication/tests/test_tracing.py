@@ -1,7 +1,5 @@
 """The trace of a node: complete before anything leaves, bounded, and never a danger to the node."""
 
-from __future__ import annotations
-
 import errno
 import json
 import math

@@ -1,7 +1,5 @@
 """Subscribers on a follower get a message before the next heartbeat; without subscribers there is no polling."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

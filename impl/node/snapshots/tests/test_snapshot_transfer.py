@@ -1,7 +1,5 @@
 """Sending and storing snapshot chunks."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ Whatever is damaged, nobody is kept waiting for it: the node says that it has lo
 state that it has, and serves that.
 """
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 from contextlib import closing

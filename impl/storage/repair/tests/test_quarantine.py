@@ -1,7 +1,5 @@
 """A damaged directory is set aside and formatted for a new incarnation, even after interruptions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

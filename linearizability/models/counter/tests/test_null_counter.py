@@ -1,7 +1,5 @@
 """A counter's read of null means that nothing was added yet."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 from random import Random

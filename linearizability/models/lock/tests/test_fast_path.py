@@ -1,7 +1,5 @@
 """Tests the fast path for a mutex that only its holder releases."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -6,8 +6,6 @@ It enqueues the values in the order in which they are dequeued, and fills the qu
 An enqueue whose reply was lost happened before its value was dequeued. The other lost calls are interchangeable.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Hashable, Iterable, Iterator, Sequence

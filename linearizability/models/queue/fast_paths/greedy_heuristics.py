@@ -13,8 +13,6 @@ move to the start of its span, and the pop waits while one of them was called af
 the latest value proceeds first.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from heapq import heappop, heappush

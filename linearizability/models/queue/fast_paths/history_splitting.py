@@ -12,8 +12,6 @@ if both parts are. An operation that found the collection empty and spans the in
 A take of unknown value may have removed any value, so there are no splits from its call on.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass

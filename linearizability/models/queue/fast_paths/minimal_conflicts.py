@@ -7,8 +7,6 @@ are dropped. Short histories are left to the general explanation, which lists ev
 needs.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace

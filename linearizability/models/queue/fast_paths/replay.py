@@ -5,8 +5,6 @@ is inserted at the last moment to remove it. Such takes have no return, so all t
 interchangeable, and the earliest is used first.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence

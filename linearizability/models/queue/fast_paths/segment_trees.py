@@ -5,8 +5,6 @@ operation an interval of levels. A value *covers* the levels at which it is pres
 logarithmic time, the trees find a least-covered level, the only value that covers it, and the operations that span it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

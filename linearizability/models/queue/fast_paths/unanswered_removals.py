@@ -8,8 +8,6 @@ history is not linearizable. Otherwise each value may be gone from the call of i
 linearizations, but not all: a deadline may also depend on several values together.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest

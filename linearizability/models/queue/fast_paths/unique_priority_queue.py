@@ -13,8 +13,6 @@ earlier or leave at once, by increasing rank; operations that found the collecti
 by decreasing rank. For takes without a response, see ``unanswered_removals``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 

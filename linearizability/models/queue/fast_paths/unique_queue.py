@@ -22,8 +22,6 @@ possible: if that fails, the history is invalid; if it needs no more dequeues th
 valid. Otherwise the general search decides.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence

@@ -22,8 +22,6 @@ Otherwise values that block several others get earlier deadlines, up to ``MAX_DE
 general search decides.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from functools import cmp_to_key

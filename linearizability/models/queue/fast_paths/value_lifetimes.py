@@ -12,8 +12,6 @@ A take without a response (``unanswered``) may have removed any value not report
 collection's check resolves this in its own way.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence

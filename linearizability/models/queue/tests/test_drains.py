@@ -1,7 +1,5 @@
 """Drains of queues and stacks: examples, agreement with brute force, long histories, and the command."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests the fast path for a set element that is added and removed at most once."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

@@ -3,8 +3,6 @@
 This is all that snapshot isolation and serializability depend on, for lists and registers alike.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ follows, both orders of two writers are assumed in turn.
 Each case is a cycle that assumes only the pairs behind its own edges. Every order of the writes falls under some case.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from heapq import heappop, heappush

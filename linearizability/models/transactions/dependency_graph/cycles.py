@@ -6,8 +6,6 @@ by a finite automaton that accepts the edges of one kind of cycle. Its work is b
 miss a further kind or a shorter cycle. It always finds a cycle for each level that has one.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import inf

@@ -7,8 +7,6 @@ Edges from many transactions to many others pass through *helper nodes*, numbere
 graph stays linear in size. Both halves of such an edge have its kind. No edge leads from a transaction to itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Turns cycles of dependencies into arguments: the evidence for each edge, with every transaction that it needs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@ Most need no order of writes beyond what the reads show: they are in single read
 graph. If none of those violates a level, and the unknown order still could, ``version_order`` decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cache, partial

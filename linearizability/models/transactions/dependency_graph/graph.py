@@ -1,7 +1,5 @@
 """Finds a topological order of the dependency graph, or the edges that lie on cycles. Linear, without recursion."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain

@@ -1,7 +1,5 @@
 """Defines what the check of an isolation level needs to know about a history, whether of lists or of registers."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ forbidden cycle. Where the history shows the order of two writes, the edge says 
 cases, which ``case_analysis`` finds. If those are too many, only the case of one plausible order is shown.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ To stay linear in size, the graph links only neighbors in a list or a session. A
 cycle of eleven in the graph, although two transactions show it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from heapq import nsmallest
 

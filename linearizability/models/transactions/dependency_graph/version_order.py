@@ -21,8 +21,6 @@ transaction. A deadlock that has assumptions but no condition gives one of them 
 spans a long time, so a search that makes no progress alternates between its assumptions and none, in turns that double.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator

@@ -17,8 +17,6 @@ sessions. No base level is derived from another, so the results can test which i
 A register is a list of which a read shows only the last element.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import combinations, permutations
 from typing import Any

@@ -1,7 +1,5 @@
 """A short notation for list-append histories in tests."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

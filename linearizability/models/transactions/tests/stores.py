@@ -1,7 +1,5 @@
 """Generates list-append histories, from a simulated database or small and arbitrary, and turns them into registers."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Compares the checker with brute force on small histories, of lists and of registers, at all levels."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Checks the name, the weakest level and the explanation of each anomaly, and the limits of a check."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

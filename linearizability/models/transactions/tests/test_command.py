@@ -1,7 +1,5 @@
 """Runs the ``check`` command on list-append histories: its output, its errors and the guide."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

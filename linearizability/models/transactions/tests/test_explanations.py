@@ -1,7 +1,5 @@
 """Checks that an explanation is small, and that a reader can verify it from what it shows."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

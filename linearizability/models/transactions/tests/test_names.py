@@ -1,7 +1,5 @@
 """Tests that the name of a transaction does not matter."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

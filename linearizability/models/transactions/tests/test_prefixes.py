@@ -1,7 +1,5 @@
 """Checks what the prefixes ``strong-session-`` and ``strong-`` promise at each level, for lists and registers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

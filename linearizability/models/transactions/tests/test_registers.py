@@ -1,7 +1,5 @@
 """Checks transactions on registers: each anomaly, the search for an order of the writes, and its cost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

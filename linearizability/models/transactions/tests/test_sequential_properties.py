@@ -4,8 +4,6 @@ A history is drawn with small numbers for its processes, keys and values. The or
 sees each of them in a disguise, with other times, indices and layouts, none of which may change the verdict.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from functools import cache

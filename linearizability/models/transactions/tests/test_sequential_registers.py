@@ -1,7 +1,5 @@
 """Tests sequential consistency: against a brute force, and through the command."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

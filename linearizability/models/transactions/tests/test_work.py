@@ -1,7 +1,5 @@
 """Checks that the expensive parts of a check run only where they can find something."""
 
-from __future__ import annotations
-
 import pytest
 
 from linearizability import Verdict

@@ -1,7 +1,5 @@
 """The state browser: navigation by links, escaping, security headers, and rejection of foreign hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qs, quote, urlsplit

@@ -3,8 +3,6 @@
 A scenario only chooses the commands. The specification supplies every expected result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import cycle, islice, product

@@ -4,8 +4,6 @@ Other scenarios mostly do without files. One file gives a database the newest ve
 fails to raise it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 from typing import get_args

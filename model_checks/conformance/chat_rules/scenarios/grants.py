@@ -1,7 +1,5 @@
 """Scenarios for the rights that one user grants: API tokens, reset codes and invitations, and how they end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import product

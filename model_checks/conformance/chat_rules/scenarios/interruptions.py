@@ -3,8 +3,6 @@
 The random walks have these too, but seldom reach the rare branches of the rules.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 

@@ -1,7 +1,5 @@
 """Scenarios for join links: to which chats they admit, how they end, and how their registrations are retried."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Scenarios for who may register, and for what a user loses by leaving a chat, before and after ``RULES_V10``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import product

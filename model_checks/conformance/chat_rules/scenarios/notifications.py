@@ -1,7 +1,5 @@
 """Scenarios for the messages of bots, and for which messages notify whom at each level."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 

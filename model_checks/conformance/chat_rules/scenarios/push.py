@@ -1,7 +1,5 @@
 """Scenarios for push subscriptions: how they replace each other, and how they end."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests

@@ -1,7 +1,5 @@
 """Scenarios for what ends with a user's sessions, and when a user is put out, before and after ``RULES_V11``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import product

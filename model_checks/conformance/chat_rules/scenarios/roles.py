@@ -5,8 +5,6 @@ in who is who, so by default one state stands for all that have the same roles. 
 the first state that has it, and the commands that depend on rights again for each role of the other users.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial

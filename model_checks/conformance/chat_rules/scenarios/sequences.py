@@ -1,7 +1,5 @@
 """Scenarios for the rules that need a particular sequence of commands, which a random walk seldom produces."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Any
 

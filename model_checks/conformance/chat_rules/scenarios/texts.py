@@ -1,7 +1,5 @@
 """Texts in which the rules for mentions and search terms interact."""
 
-from __future__ import annotations
-
 from itertools import chain
 from random import Random
 

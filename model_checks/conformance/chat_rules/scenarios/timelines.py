@@ -1,7 +1,5 @@
 """Scenarios for the timeline: every page of a chat, each limit from both sides, and random changes."""
 
-from __future__ import annotations
-
 from itertools import product
 from random import Random
 

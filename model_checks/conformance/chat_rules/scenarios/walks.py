@@ -3,8 +3,6 @@
 Arguments are mostly drawn from the current state, so that most commands get past the first checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """``copy_core`` returns an independent copy that behaves like the original."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

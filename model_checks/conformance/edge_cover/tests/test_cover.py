@@ -1,7 +1,5 @@
 """Cores cover the edges of every model, and injected bugs cause steps that are not edges."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The graph built from state parts equals the one given by the specification's five functions."""
 
-from __future__ import annotations
-
 import pytest
 
 from telegraft.model_checks.conformance.edge_cover.models import MODELS, TooLarge, build_graph, payloads

@@ -1,7 +1,5 @@
 """Helpers that load a recorded trace as plain values, corrupt it and write it back."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from copy import deepcopy

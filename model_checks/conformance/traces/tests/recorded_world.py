@@ -1,7 +1,5 @@
 """A world of cores (``model_checks/raft_cores/world.py``) of which each writes down its steps, as a node does."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Reading damaged trace files, and the output and exit codes of ``telegraft model trace``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lockstep and trace validation follow a node that forgets, provided that it continues as a new incarnation."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Traces of a correct run that a power loss has truncated are never invalid; lost durable state still is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Traces that a cluster in memory has recorded are valid; corrupted ones, and those of injected bugs, are not."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import takewhile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``EventuallyAlways``: a brute force on random graphs, and the kinds of systems and searches."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -39,7 +39,7 @@ def inject(monkeypatch):
         source = textwrap.dedent(inspect.getsource(function))
         assert source.count(correct) == 1
         namespace = dict(function.__globals__)
-        exec("from __future__ import annotations\n" + source.replace(correct, wrong), namespace)
+        exec(source.replace(correct, wrong), namespace)
         monkeypatch.setattr(function, "__code__", namespace[function.__name__].__code__)
 
     return rewrite

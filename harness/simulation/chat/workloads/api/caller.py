@@ -4,8 +4,6 @@ Every request is judged like any client's (``checks.attempts``). A workload adds
 the request, such as the flaw for which it must be refused.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Groups the actions of this package into workloads."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from telegraft.harness.simulation.chat.workloads.api import presence, pressure, routes, streams

@@ -3,8 +3,6 @@
 Random faults seldom do all that in the seconds before the follower ends its streams.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from dataclasses import replace

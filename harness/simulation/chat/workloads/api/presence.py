@@ -3,8 +3,6 @@
 Reports between nodes are not retransmitted at once, so the bounds hold only until the plan's first fault.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from dataclasses import dataclass, replace

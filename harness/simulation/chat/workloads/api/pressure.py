@@ -3,8 +3,6 @@
 ``checks.http_layer`` judges the refusals.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, suppress

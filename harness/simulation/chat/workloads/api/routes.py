@@ -3,8 +3,6 @@
 The actions only arrange for each call to matter. The specification says what it must return.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime

@@ -3,8 +3,6 @@
 ``checks.subscriptions`` judges what they receive.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, islice

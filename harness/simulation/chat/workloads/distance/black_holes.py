@@ -1,7 +1,5 @@
 """The workload ``distant-black-hole``: links begin to drop large writes, and a user sends a large message."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import permutations

@@ -4,8 +4,6 @@ With the option ``keep_entries = 0`` it needs a snapshot, and otherwise the log.
 backups, and other followers may stop until the quorum depends on the returning node.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import ExitStack
 from typing import Any

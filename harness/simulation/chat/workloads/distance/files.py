@@ -1,7 +1,5 @@
 """The workload ``distant-files``: uploads and downloads keep their links full, while messages go on."""
 
-from __future__ import annotations
-
 from telegraft.harness.simulation.chat.http_transport import intercepted_by
 from telegraft.harness.simulation.chat.workloads.distance.user import STEP_BYTES, DistantUser, background
 from telegraft.impl.chat.commands import File

@@ -1,7 +1,5 @@
 """The workloads ``distant-requests`` and ``distant-readiness``: every node serves, or else says that it does not."""
 
-from __future__ import annotations
-
 import math
 
 import trio

@@ -1,7 +1,5 @@
 """A user who calls single nodes through the client library, with its default timeouts."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs campaigns of bare Raft cores, whose steps cost a tenth of a whole node's and may come in any order."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import cycle, islice
 

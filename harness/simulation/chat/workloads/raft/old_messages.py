@@ -1,7 +1,5 @@
 """Sends Raft messages again much later. TCP reorders messages too seldom, only across reconnections."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from functools import partial
 

@@ -3,8 +3,6 @@
 ``telegraft.harness.simulation.checks.node`` judges them. Their deadlines are mixed, and some callers give up early.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Mapping
 from functools import partial

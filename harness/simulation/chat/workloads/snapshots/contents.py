@@ -3,8 +3,6 @@
 It only observes, for the plan's duration. Each step is a snapshot that a node has taken or is about to install.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 

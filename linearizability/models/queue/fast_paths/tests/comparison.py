@@ -1,7 +1,5 @@
 """Compares the fast paths for collections with brute force."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

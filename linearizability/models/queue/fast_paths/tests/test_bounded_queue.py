@@ -1,7 +1,5 @@
 """A bounded queue whose capacity is not given is decided without the general search."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Tests collections with unknown outcomes against both search engines, brute force and known verdicts."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

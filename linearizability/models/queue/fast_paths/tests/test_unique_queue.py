@@ -1,7 +1,5 @@
 """Counts the prefixes that the fast path of queues checks to find the first impossible reply."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
