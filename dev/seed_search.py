@@ -5,9 +5,6 @@ falls back to others.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
-
-T = TypeVar("T")
 
 MAX_SEEDS = 12
 """The number of seeds to try before failing."""
@@ -19,7 +16,7 @@ def seeds_from(known: int, count: int = MAX_SEEDS) -> Iterator[int]:
     yield from [seed for seed in range(count) if seed != known][: count - 1]
 
 
-def first_found(seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
+def first_found[T](seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
     """Call ``look`` on each seed and return its first result other than None. Raises ``AssertionError`` otherwise."""
     tried = []
     for seed in seeds:

@@ -22,6 +22,7 @@ from pkgutil import resolve_name
 from typing import Any
 
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness.cluster.node import SupervisedCluster
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import Params
 from telegraft.harness.report import page
@@ -116,12 +117,12 @@ async def run_phases(running: Run[Any]) -> None:
     await running.with_cluster(partial(_run_cluster, running))
 
 
-async def _run_cluster(running: Run[C], cluster: C) -> None:
+async def _run_cluster[C: SupervisedCluster[Any]](running: Run[C], cluster: C) -> None:
     async with running.started(cluster), running.watched(cluster):  # 4. cluster
         await run_clients(running, cluster, running.client_params)
 
 
-async def run_clients(running: Run[C], cluster: C, params: Params) -> None:
+async def run_clients[C: SupervisedCluster[Any]](running: Run[C], cluster: C, params: Params) -> None:
     """Set up the clients, let them work under faults, and read what they have written."""
     async with running.clients(cluster, params) as clients:
         await running.work(clients.workload, cluster)  # 5. workload under faults

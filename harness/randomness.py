@@ -5,9 +5,6 @@
 
 import random
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 def substream(seed: int, *names: str | int) -> random.Random:
@@ -15,7 +12,7 @@ def substream(seed: int, *names: str | int) -> random.Random:
     return random.Random("/".join(("telegraft", str(seed), *map(str, names))))
 
 
-def deck(generator: random.Random, cards: Sequence[T]) -> Iterator[T]:
+def deck[T](generator: random.Random, cards: Sequence[T]) -> Iterator[T]:
     """Yield the cards in shuffled rounds without end, so that each comes once before any is repeated."""
     while cards:
         yield from generator.sample(cards, len(cards))

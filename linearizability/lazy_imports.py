@@ -2,9 +2,7 @@
 
 from collections import UserDict
 from importlib import import_module
-from typing import Any, Generic, TypeVar
-
-Value = TypeVar("Value")
+from typing import Any
 
 
 def load(reference: str) -> Any:
@@ -13,7 +11,7 @@ def load(reference: str) -> Any:
     return getattr(import_module(f"linearizability.{module}"), name)
 
 
-class LazyTable(UserDict[str, Any], Generic[Value]):
+class LazyTable[Value](UserDict[str, Any]):
     """A dictionary in which a string stands for the object that ``load`` returns for it."""
 
     def __getitem__(self, name: str) -> Value:

@@ -18,11 +18,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain
-from typing import TypeVar
 
 from linearizability._reasons import Reason, marked
-
-Item = TypeVar("Item")
 
 MAX_CONFIGURATIONS = 2_000_000
 """The default cap on stored configurations: under 1 GB, at the 400 bytes each measured on a key-value history."""
@@ -72,18 +69,18 @@ def process_bytes() -> int | None:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
-def ticking(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Item]:
+def ticking[Item](items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Item]:
     """Iterate over ``items`` as fast as over a plain list, calling ``tick`` every few thousand items."""
     return chain.from_iterable(_chunks(items, tick))
 
 
-def _chunks(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Sequence[Item]]:
+def _chunks[Item](items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Sequence[Item]]:
     for start in range(0, len(items), ITEMS_PER_TICK):
         tick()
         yield items[start : start + ITEMS_PER_TICK]
 
 
-class _TickingList(list[Item]):
+class _TickingList[Item](list[Item]):
     """A list that calls ``tick`` while it is iterated, and is as fast as a plain one."""
 
     __slots__ = ("tick",)
@@ -138,7 +135,7 @@ class Limits:
         if self.configurations > self.max_configurations:
             raise Exhausted(f"the cap of {self.max_configurations} configurations was reached")
 
-    def interruptible(self, items: Sequence[Item]) -> Sequence[Item]:
+    def interruptible[Item](self, items: Sequence[Item]) -> Sequence[Item]:
         """Return ``items``; if there are many, as a list whose iteration raises ``Exhausted`` at a limit."""
         return items if len(items) <= ITEMS_PER_TICK else _TickingList(items, self.tick_after_batch)
 

@@ -10,7 +10,7 @@ such a test proves nothing. Calls still in progress may or may not have happened
 """
 
 from collections.abc import Generator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -19,8 +19,6 @@ from linearizability.model import Model
 from linearizability.recording import DEADLINE_S, Recording
 from linearizability.shared_output.streams import displayed
 
-T = TypeVar("T")
-
 
 class Linearizable:
     """The object that the ``linearizable`` fixture gives a test; it records calls on objects and checks them."""
@@ -28,7 +26,7 @@ class Linearizable:
     def __init__(self) -> None:
         self._recordings: list[tuple[Recording, float | None]] = []
 
-    def __call__(
+    def __call__[T](
         self,
         subject: T,
         model: Model[Any] | str,

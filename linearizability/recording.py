@@ -23,7 +23,7 @@ from annotationlib import Format
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from linearizability.checker import check
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
@@ -33,8 +33,6 @@ from linearizability.shared_output.streams import displayed
 from linearizability.values import is_initial
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict, describe_check
-
-T = TypeVar("T")
 
 DEADLINE_S = 30.0
 """The default deadline for checking a recording."""
@@ -65,7 +63,7 @@ class Recording:
         self._processes: dict[Any, int] = {}
         self._operations: list[Operation] = []  # by index; replaced when they end
 
-    def of(self, subject: T) -> T:
+    def of[T](self, subject: T) -> T:
         """Return a proxy for ``subject`` that records calls."""
         return cast("T", Recorded(subject, self))
 

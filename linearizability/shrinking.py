@@ -10,24 +10,22 @@ the predicate is not monotone. Neither reads a clock.
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from linearizability.limits import Exhausted
-
-Item = TypeVar("Item")
 
 FEW_ITEMS = 4
 """Up to this many items are removed one by one, which follows the caller's order of preference exactly."""
 
 
-class Shrunk(NamedTuple, Generic[Item]):
+class Shrunk[Item](NamedTuple):
     """The remaining ``items``. ``is_complete`` means that each was tried: a monotone predicate then needs them all."""
 
     items: list[Item]
     is_complete: bool
 
 
-def shrink(
+def shrink[Item](
     items: Iterable[Item], holds: Callable[[list[Item]], bool], budget: float = math.inf, *, from_end: bool = False
 ) -> Shrunk[Item]:
     """Return a subsequence of ``items`` for which ``holds`` is still true.
@@ -53,7 +51,7 @@ def shrink(
     return Shrunk(kept, is_complete=True)
 
 
-def without_chunks(items: Sequence[Item]) -> Iterator[tuple[Item, ...]]:
+def without_chunks[Item](items: Sequence[Item]) -> Iterator[tuple[Item, ...]]:
     """Yield the trials that ``shrink`` makes if it accepts none. Longer chunks go first, and among those later ones."""
     if not items:
         return
@@ -65,7 +63,7 @@ def without_chunks(items: Sequence[Item]) -> Iterator[tuple[Item, ...]]:
         yield from reversed(trials)
 
 
-def _removals(kept: list[Item], length: int, *, from_end: bool = False) -> Iterator[list[Item]]:
+def _removals[Item](kept: list[Item], length: int, *, from_end: bool = False) -> Iterator[list[Item]]:
     """Yield ``kept`` without each chunk in turn. The caller accepts a trial by copying it into ``kept``."""
     passed = 0
     while passed < len(kept):
@@ -78,7 +76,7 @@ def _removals(kept: list[Item], length: int, *, from_end: bool = False) -> Itera
             passed += length
 
 
-def _chunk_lengths(kept: list[Item]) -> Iterator[int]:
+def _chunk_lengths[Item](kept: list[Item]) -> Iterator[int]:
     """Yield the length of the chunks in each round, which depends on how many items are left by then."""
     length = len(kept)
     while length > 1:

@@ -10,15 +10,11 @@ on the state of one partition.
 
 from collections.abc import Hashable, Iterable
 from inspect import isroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from linearizability.fast_check import FastCheck, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Accessed, Model
-
-Method = TypeVar("Method")
-
-Class = TypeVar("Class", bound=type)
 
 VERSION_HOOKS = ("reply_version", "state_version")
 
@@ -28,13 +24,13 @@ _WRAPPER_METHODS: set[object] = set()
 """The built-in methods that call the same method of a wrapped ``model``, which may be a user's."""
 
 
-def built_in(cls: Class) -> Class:
+def built_in[Class: type](cls: Class) -> Class:
     """Class decorator: mark the methods of ``cls`` as built-in, which means they assume its ``init`` and ``step``."""
     _BUILT_IN_METHODS.update(filter(callable, vars(cls).values()))
     return cls
 
 
-def built_in_wrapper(cls: Class) -> Class:
+def built_in_wrapper[Class: type](cls: Class) -> Class:
     """Class decorator: mark all methods as built-in except ``partition``, which may forward to a user's model."""
     methods = [method for name, method in vars(cls).items() if callable(method) and name != "partition"]
     _BUILT_IN_METHODS.update(methods)
@@ -58,7 +54,7 @@ def is_invalidated(model: Model[Any], method: object) -> bool:
     return method in _BUILT_IN_METHODS and is_other(model)
 
 
-def valid_for_any_init(method: Method) -> Method:
+def valid_for_any_init[Method](method: Method) -> Method:
     """Mark a built-in method that stays correct when a subclass overrides ``init``."""
     vars(method)["valid_for_any_init"] = True
     return method

@@ -3,7 +3,6 @@
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import httpx2
 import trio
@@ -16,8 +15,6 @@ from telegraft.harness.cluster.network.wire import Distance, Wire
 from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.ui.web.scripts import ENTRY_POINT, bundle
 from telegraft.impl.ui.web.static_files import modules, served, with_version
-
-T = TypeVar("T")
 
 SCRIPT_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: text/javascript; charset=utf-8\r\nContent-Length: %d\r\n\r\n%b"
 
@@ -77,7 +74,7 @@ class Nodes:
         return list(self._cluster.take_failures())
 
 
-async def run_with_nodes(test: Callable[[Nodes], T]) -> T:
+async def run_with_nodes[T](test: Callable[[Nodes], T]) -> T:
     """Start a cluster, run a blocking test on a thread, and stop the cluster."""
     with tempfile.TemporaryDirectory() as home:
         cluster = await prepare(Path(home), nodes=3, name="page")

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 import rich.table
@@ -24,9 +24,6 @@ from rich.console import Console
 from rich.text import Text
 
 from telegraft.impl.runtime.processes.shutdown import parent_death_hook
-
-Case = TypeVar("Case", bound=Hashable)
-Sample = TypeVar("Sample")
 
 Log: TypeAlias = Callable[[str], None]
 """Receives a line of progress."""
@@ -68,7 +65,9 @@ class InputError(BenchmarkError):
     """A file or program that a benchmark needs is missing or invalid. Exit code 2."""
 
 
-def interleave(cases: Iterable[Case], measure: Callable[[Case], Sample], rounds: int) -> dict[Case, list[Sample]]:
+def interleave[Case: Hashable, Sample](
+    cases: Iterable[Case], measure: Callable[[Case], Sample], rounds: int
+) -> dict[Case, list[Sample]]:
     """Measure each case once per round, and return a mapping from each case to its samples."""
     samples: dict[Case, list[Sample]] = {case: [] for case in cases}
     for _ in range(rounds):
@@ -77,12 +76,12 @@ def interleave(cases: Iterable[Case], measure: Callable[[Case], Sample], rounds:
     return samples
 
 
-def medians(cases: Iterable[Case], measure: Callable[[Case], float], rounds: int) -> dict[Case, float]:
+def medians[Case: Hashable](cases: Iterable[Case], measure: Callable[[Case], float], rounds: int) -> dict[Case, float]:
     """Measure each case once per round, and return a mapping from each case to the median of its samples."""
     return {case: statistics.median(taken) for case, taken in interleave(cases, measure, rounds).items()}
 
 
-def timed(call: Callable[[], Sample], clock: Callable[[], float] = time.perf_counter) -> tuple[float, Sample]:
+def timed[Sample](call: Callable[[], Sample], clock: Callable[[], float] = time.perf_counter) -> tuple[float, Sample]:
     """Collect garbage, then return the seconds that ``call`` takes on ``clock``, and its result."""
     gc.collect()
     start_s = clock()

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -172,10 +172,7 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         return self.failures_by_property[name] <= MAX_FAILURES_PER_PROPERTY
 
 
-S = TypeVar("S", bound=BaseSummary)
-
-
-def load_summary(folder: Path, kind: type[S]) -> S:
+def load_summary[S: BaseSummary](folder: Path, kind: type[S]) -> S:
     """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
     file = RunFolder(folder, folder).verdict
     try:
@@ -186,7 +183,7 @@ def load_summary(folder: Path, kind: type[S]) -> S:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 
 
-def run_seeds(
+def run_seeds[P, R](
     summary: BaseSummary,
     results: Results[P, R],
     add: Callable[[P, R | NoResult], bool | None],

@@ -67,7 +67,7 @@ def usable_cores() -> int:
     return os.process_cpu_count() or 1
 
 
-def choose_runner(
+def choose_runner[P, R](
     local: Callable[..., Results[P, R]], jobs: Jobs, scheduler: str | None, program: str, **options: Any
 ) -> Runner[P, R]:
     """Return the function that runs plans with ``local``, here or on a Dask cluster. Raises ``BadParameter``."""

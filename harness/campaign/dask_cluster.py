@@ -35,7 +35,7 @@ TASKS_PER_THREAD = 2
 """One task runs while the next one travels."""
 
 
-def run_plans_on_cluster(
+def run_plans_on_cluster[P, R](
     plans: Iterable[P],
     address: str,
     local: Runner[P, R],

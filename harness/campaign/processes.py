@@ -23,14 +23,11 @@ from functools import partial
 from itertools import islice
 from multiprocessing.connection import Connection, Pipe, wait
 from pkgutil import resolve_name
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from telegraft.impl.runtime.processes.shutdown import end_with_parent
-
-P = TypeVar("P")  # a plan: what to run
-R = TypeVar("R")  # the result of a plan
 
 LOOKAHEAD = 16
 """Plans per job that may start before an earlier one is yielded, so that one slow plan does not idle the other jobs."""
@@ -53,16 +50,16 @@ class RunnerError(Exception):
     """No further plans can be run. The message says why, and what to do."""
 
 
-Results = Generator[tuple[P, R | NoResult]]
+type Results[P, R] = Generator[tuple[P, R | NoResult]]
 """Plans, each with its result, by default in the order in which they were given. Closing cancels the running ones."""
 
-Runner = Callable[[Iterable[P]], Results[P, R]]
+type Runner[P, R] = Callable[[Iterable[P]], Results[P, R]]
 
 Jobs = int | Callable[[], int]
 """How many plans run at a time, or a function that returns the current number."""
 
 
-def run_in_processes(
+def run_in_processes[P, R](
     plans: Iterable[P],
     jobs: Jobs,
     server: ForkServer,
@@ -105,7 +102,9 @@ def run_in_processes(
             connection.close()
 
 
-def take_finished(started: deque[tuple[P, Any]], results: dict[Any, R], *, ordered: bool) -> Iterator[tuple[P, R]]:
+def take_finished[P, R](
+    started: deque[tuple[P, Any]], results: dict[Any, R], *, ordered: bool
+) -> Iterator[tuple[P, R]]:
     """Remove and yield the plans whose handles have a result; if ``ordered``, up to the first unfinished one."""
     for entry in list(started):
         plan, handle = entry
@@ -213,7 +212,7 @@ def _supervise(caller: Connection, requests: socket.socket) -> None:
         caller.send(supervise(caller))
 
 
-def call_in_child(
+def call_in_child[R](
     function: Callable[[], R],
     name: str,
     timeout_s: float,

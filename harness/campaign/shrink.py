@@ -13,7 +13,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Generic
 
 from telegraft.harness.campaign.processes import NoResult, P, R, Runner
 
@@ -23,7 +22,7 @@ ATTEMPTS = (1, 2, 4)
 INTERRUPTED = "Shrinking was interrupted."
 
 
-class BaseShrinker(ABC, Generic[P, R]):
+class BaseShrinker[P, R](ABC):
     """Holds the smallest failing plan so far in ``plan``, and its result in ``outcome``."""
 
     def __init__(self, plan: P, outcome: R, runner: Runner[P, R], passes: Sequence[Callable[[P], Iterable[P]]]) -> None:

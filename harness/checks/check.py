@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeAlias, TypeVar, cast
+from typing import TypeAlias, cast
 
 from telegraft.harness.checks.request_copier import RequestCopier
 from telegraft.harness.cluster.node import SupervisedNode
@@ -25,8 +25,6 @@ from telegraft.harness.workloads.words import words_of
 from telegraft.harness.workloads.workload import Workload
 
 Found: TypeAlias = Iterable[Finding]
-
-C = TypeVar("C", bound="Check")
 
 
 @dataclass
@@ -66,7 +64,7 @@ class Context:
         deadline_s = self.run.check_deadline_s
         return check_history(history, deadline_s, params.model_name, params.partition_by, self.all_check_options)
 
-    def need(self, kind: type[C]) -> C:
+    def need[C: Check](self, kind: type[C]) -> C:
         """Return the run's check of this kind. A check that needs another's result calls this when it is created."""
         if kind not in self.checks:
             self.checks[kind] = kind(self)

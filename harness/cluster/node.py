@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Generic, Literal, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Literal, Self, TypeAlias
 
 import trio
 
@@ -532,10 +532,7 @@ class SupervisedNode:
             await wait_for_exit(self.processes)
 
 
-N = TypeVar("N", bound=SupervisedNode)
-
-
-class SupervisedCluster(Generic[N]):
+class SupervisedCluster[N: SupervisedNode]:
     """All nodes of a run, and the links between them."""
 
     def __init__(self, nodes: dict[int, N], links: Links | None = None) -> None:

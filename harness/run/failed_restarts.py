@@ -29,7 +29,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import trio
 
@@ -47,8 +47,7 @@ from telegraft.harness.run.disk_findings import describe_files, lost_files
 from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.impl.runtime.processes.supervisor import describe_exit
 
-E = TypeVar("E")
-Step: TypeAlias = Callable[[], Awaitable[E | None]]
+type Step[E] = Callable[[], Awaitable[E | None]]
 """Starts a node, and returns its error, if it has one."""
 
 SLACK = 3.0
@@ -208,7 +207,7 @@ class RestartCheck:
         return "fails in the same way without a power loss" if is_same_error(error, failure.error) else ""
 
 
-async def run_control(nodes: Mapping[Path, SupervisedNode], start: Step[E], restart: Step[E]) -> E | None:
+async def run_control[E](nodes: Mapping[Path, SupervisedNode], start: Step[E], restart: Step[E]) -> E | None:
     """Start stopped nodes as if for the first time, kill them, and restart them. Return the first error.
 
     ``nodes`` has each under its directory.

@@ -29,7 +29,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
@@ -109,8 +109,6 @@ EXPECTED_FAILURES: dict[type[Exception], Callable[..., Doubt]] = {
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
-C = TypeVar("C", bound=SupervisedCluster[Any])
-
 
 class TimeLimits(NamedTuple):
     """What a campaign allows a run."""
@@ -139,7 +137,7 @@ class Clients(NamedTuple):
     final_reads: Callable[[], Awaitable[None]]  # waits for the cluster to recover, and reads what was written
 
 
-class Run(ABC, Generic[C]):
+class Run[C: SupervisedCluster[Any]](ABC):
     """Base class that executes the phases of one fault-injection run, on a cluster of type ``C``."""
 
     activity = "working"
@@ -472,7 +470,7 @@ class Run(ABC, Generic[C]):
         await self._after_clients()
         self.enter("stopping the nodes")
 
-    async def _after_clients(self) -> None:
+    async def _after_clients(self) -> None:  # noqa: B027 - optional
         """Do what needs the nodes to itself."""
 
     async def _wait_for_updates(self) -> None:

@@ -13,12 +13,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from random import Random
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from telegraft.harness.simulation.call_sites import CallSites
 from telegraft.harness.simulation.disk import SimulatedDisk, SimulatedFile, SimulatedLock
-
-T = TypeVar("T")
 
 LATE = "EIO after its effect"
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -150,7 +148,7 @@ class FailingDisk:
     def lock(self, path: Path) -> SimulatedLock:
         return self.call("lock", path, self.disk.lock, path)
 
-    def call(self, name: str, path: Path, function: Callable[..., T], *arguments: Any) -> T:
+    def call[T](self, name: str, path: Path, function: Callable[..., T], *arguments: Any) -> T:
         """Call a method of the disk or of a file, unless an error is drawn for it."""
         try:
             if self._call_sites.armings and (code := self._draw(name, path)):

@@ -8,7 +8,6 @@ import struct
 from abc import ABC, abstractmethod
 from io import BytesIO
 from pathlib import Path
-from typing import TypeVar
 
 from telegraft.harness.simulation.checks.membership import observe_membership
 from telegraft.harness.simulation.checks.node import check_components
@@ -32,8 +31,6 @@ from telegraft.impl.runtime.output import leaf_exceptions
 MAX_OVERTIME_S = 300.0
 """Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
 
-C = TypeVar("C", bound=SimulatedCluster)
-
 
 class Simulation(ABC):
     """The cluster, clients, faults and checks of one plan."""
@@ -54,7 +51,7 @@ class Simulation(ABC):
     async def _main(self) -> None:
         """Run the phases of the simulation in order. The first failure cancels them."""
 
-    def _new_cluster(self, kind: type[C], plan: Plan, folder: Path) -> C:
+    def _new_cluster[C: SimulatedCluster](self, kind: type[C], plan: Plan, folder: Path) -> C:
         """Return the cluster that a plan describes, with all machines stopped. SQLite's files go into ``folder``."""
         options = dict(plan.options)
         options.pop("check_invariants", None)  # always on

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, runtime_checkable
+from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
 import msgspec
 import trio
@@ -108,9 +108,6 @@ class HistoryCheck(msgspec.Struct):
         return msgspec.structs.replace(self, reason=reason, summary=before + summary, details=details)
 
 
-Check = TypeVar("Check", bound=HistoryCheck)
-
-
 async def check_in_subprocess(
     history: Path,
     deadline_s: float,
@@ -131,7 +128,7 @@ async def check_in_subprocess(
     )
 
 
-async def run_checker(
+async def run_checker[Check: HistoryCheck](
     arguments: Sequence[str], kind: type[Check], deadline_s: float, move_on_after: TimeLimit, request: bytes = b""
 ) -> Check:
     """Run the module that ``arguments`` begin with. It reads ``request``, and prints a result of this ``kind``."""
@@ -148,7 +145,9 @@ async def run_checker(
     return kind("unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds)
 
 
-def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float, kind: type[Check]) -> Check:
+def parse_checker_output[Check: HistoryCheck](
+    done: subprocess.CompletedProcess[bytes], seconds: float, kind: type[Check]
+) -> Check:
     """Parse the checker's output. If it is unreadable, return ``unknown`` with the tail of stderr."""
     try:
         return msgspec.json.decode(done.stdout, type=kind)

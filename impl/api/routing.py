@@ -17,7 +17,7 @@ that parses its own JSON takes ``Annotated[bytes, Model]``.
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field
 from inspect import cleandoc
-from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, NamedTuple, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
 
@@ -31,8 +31,6 @@ from telegraft.impl.http.header_formats import USER_HEADER
 from telegraft.impl.http.limits import BODY_MAX_BYTES, BODY_TIMEOUT_S
 from telegraft.impl.http.problems import NO_STORE, Kind
 from telegraft.impl.http.responses import header_lines
-
-Endpoint = TypeVar("Endpoint", bound=Callable[..., Any])
 
 BodyKind = Literal["none", "json", "raw", "stream"]
 
@@ -119,7 +117,7 @@ class Operation:
     def __repr__(self) -> str:
         return f"Operation({self.method!r}, {self.path!r})"
 
-    def __call__(self, endpoint: Endpoint) -> Endpoint:
+    def __call__[Endpoint: Callable[..., Any]](self, endpoint: Endpoint) -> Endpoint:
         """Complete the declaration from the method's signature and docstring, and attach it to the method."""
         hints = get_type_hints(endpoint, include_extras=True)
         result = hints.pop("return")

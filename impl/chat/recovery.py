@@ -24,7 +24,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from sqlite_utils import Database
 
@@ -70,8 +70,6 @@ if TYPE_CHECKING:
 
 # --- replacing the database -------------------------------------------------------------------------------------
 
-
-M = TypeVar("M", bound=ChatStateMachine)
 
 SELECT_ORIGIN: Final = "SELECT cluster, group_number, incarnation FROM origin"
 
@@ -168,7 +166,7 @@ def _is_foreign(file: Path, origin: Origin, log: LogExtent) -> bool:
     return max(log.base_index, 1) <= index <= log.last_index and log.term_at(index) != term
 
 
-def open_or_rebuild(
+def open_or_rebuild[M: ChatStateMachine](
     machine_class: type[M],
     path: str | Path,
     origin: Origin,

@@ -10,15 +10,13 @@ import inspect
 import sys
 import textwrap
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, ClassVar, NamedTuple, TypeVar
+from typing import Any, ClassVar, NamedTuple
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
 from telegraft.impl.cli.manual import example_advice
 from telegraft.impl.runtime.output import ERROR, EXIT_FAILED, print_error
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 METAVARS = {"int": "N", "float": "NUMBER", "path": "FILE", "file": "FILE", "str": "NAME", "list[str]": "NAME"}
 """The placeholder for the value of an option that declares none, by its type."""
@@ -144,7 +142,7 @@ class Application(typer.Typer):
         settings = {"help_option_names": ["--help", "-h"]}
         super().__init__(cls=cls, context_settings=settings, no_args_is_help=True, add_completion=False, **options)
 
-    def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:
+    def command[F: Callable[..., Any]](self, name: str | None = None, **options: Any) -> Callable[[F], F]:
         options.setdefault("cls", self._command_class)
         return super().command(name, **options)
 

@@ -4,7 +4,7 @@ import math
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -31,7 +31,6 @@ from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 if TYPE_CHECKING:
     from telegraft.impl.cli.cluster.members import ClusterAdmin
 
-T = TypeVar("T")
 
 app = Application(command_class=StrictCommand)
 member_app = Application(command_class=StrictCommand, help="List, add, remove and replace cluster members.")
@@ -384,7 +383,7 @@ def download(
     raise typer.Exit(code)
 
 
-def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
+def _operate[T](cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
     from telegraft.impl.cli.cluster.members import ClusterAdmin
 

@@ -5,7 +5,7 @@ import os
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -16,7 +16,6 @@ from telegraft.impl.ui.links import ChatLink, parse_link
 if TYPE_CHECKING:
     from telegraft.impl.client.operator import NodeApi
 
-T = TypeVar("T")
 
 DEFAULT_CLUSTER = "http://127.0.0.1:8101"
 """The URL of node 1 in a default ``telegraft cluster up``."""
@@ -93,7 +92,7 @@ def node_urls(cluster: str | Sequence[str] | None, default: str = DEFAULT_CLUSTE
     return text.replace(",", " ").split() or [text]  # an empty value is an invalid URL, not a request for the default
 
 
-def operate(
+def operate[T](
     cluster: str | Sequence[str] | None, work: Callable[[NodeApi], Awaitable[T]], *, in_session: bool = True
 ) -> T:
     """Call ``work`` with an API client for the nodes of ``--cluster`` and return its result. On error, print it and

@@ -2,9 +2,6 @@
 
 import os
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 _generation = 0
 
@@ -28,7 +25,7 @@ def current_process() -> Hashable:
     return os.getpid(), _generation
 
 
-class ProcessLocal(Generic[T]):
+class ProcessLocal[T]:
     """A value that each process creates for itself. A child neither uses nor finalizes its parent's, which another
     thread may have held locked at the fork."""
 

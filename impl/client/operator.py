@@ -9,7 +9,7 @@ change to a node that hangs. It chooses again after a failure, but never repeats
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 import msgspec
@@ -57,7 +57,6 @@ NO_MAJORITY = (
 )
 
 Json = dict[str, Any]
-Decoded = TypeVar("Decoded")
 
 decode_object = msgspec.json.Decoder(Json).decode
 
@@ -190,7 +189,7 @@ class NodeApi:
         """Send a request to any endpoint of the node and return the JSON object in its response."""
         return self._decoded(decode_object, await self._send(method, path, body, headers, timeout_s))
 
-    def _decoded(self, decode: Callable[[bytes], Decoded], response: httpx2.Response) -> Decoded:
+    def _decoded[Decoded](self, decode: Callable[[bytes], Decoded], response: httpx2.Response) -> Decoded:
         try:
             return decode(response.content)
         except ValueError as error:

@@ -2,21 +2,17 @@
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from telegraft.impl.chat.commands import Found, FoundMessages, Members
 from telegraft.impl.http.header_formats import ID_MAX
 
-Item = TypeVar("Item")
-Page = TypeVar("Page")
-Cursor = TypeVar("Cursor")
 
-
-class PagedItems(Generic[Item]):
+class PagedItems[Item]:
     """An async iterator that fetches a page whenever it runs out of items. Unlike a generator, it needs no closing, and
     can be continued after an error or a cancellation."""
 
-    def __init__(
+    def __init__[Cursor, Page](
         self,
         fetch: Callable[[Cursor], Awaitable[Page]],
         first: Cursor,
@@ -46,7 +42,7 @@ class PagedItems(Generic[Item]):
         return self._items.popleft()
 
 
-def ascending(
+def ascending[Page, Item](
     fetch: Callable[..., Awaitable[Page]],
     items_of: Callable[[Page], Sequence[Item]],
     key: Callable[[Item], int | str],

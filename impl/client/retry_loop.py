@@ -44,7 +44,7 @@ from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 import httpx2
 
@@ -95,8 +95,6 @@ from telegraft.impl.http import header_formats
 from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
 from telegraft.impl.node.service import Consistency
 lazy from telegraft.impl.client.http.async_exchange import AsyncHttp
-
-Expected = TypeVar("Expected")
 
 Executable: TypeAlias = ChatCommand | FileTransaction | FileWrite | FileQuery
 
@@ -290,7 +288,7 @@ class RetryingClient:
         attempt, attempts, node = await self._run(request, timeout_s)
         return Answer(attempt.value, attempts, node)
 
-    async def _expect(
+    async def _expect[Expected](
         self, command: Command, expected: type[Expected], consistency: Consistency = "linearizable"
     ) -> Expected:
         return await self._fetch(expected, request_of(command, consistency))
@@ -305,7 +303,7 @@ class RetryingClient:
             )
         return attempt.value
 
-    async def _fetch(self, expected: type[Expected], request: Request) -> Expected:
+    async def _fetch[Expected](self, expected: type[Expected], request: Request) -> Expected:
         reply = await self._send(request)
         assert isinstance(reply, expected)
         return reply

@@ -9,13 +9,11 @@ import threading
 import time
 from collections.abc import Coroutine, Hashable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 lazy import asyncio
 
 lazy import anyio
 lazy import anyio.lowlevel
-
-T = TypeVar("T")
 
 MAX_BLOCKING_S = 1e6
 """Replaces a longer timeout, such as infinity, which locks and sockets do not accept."""
@@ -139,7 +137,7 @@ def seconds_until(deadline: float) -> float:
     return min(max(deadline - time.monotonic(), 0.0), MAX_BLOCKING_S)
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends, and return its result."""
     try:
         coroutine.send(None)

@@ -11,7 +11,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from copy import copy
 from functools import partial, update_wrapper
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Concatenate, Self, Unpack
 
 import httpx2
 
@@ -28,9 +28,6 @@ from telegraft.impl.client.scheduling import BlockingScheduler, run_blocking
 from telegraft.impl.client.subscriptions import Events, Link
 lazy from telegraft.impl.client.http.transport_thread import TransportThread
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 class _BlockingClient(Client):
     """A ``Client`` whose coroutines never suspend."""
@@ -42,7 +39,7 @@ class _BlockingClient(Client):
         return partial(BlockingHttp, tls) if transport is None else partial(TransportThread, transport)
 
 
-class _BlockingIterator(Iterator[T]):
+class _BlockingIterator[T](Iterator[T]):
     """Wraps an async iterator of a ``_BlockingClient``. Threads that share it take turns."""
 
     def __init__(self, items: AsyncIterator[T]) -> None:
@@ -105,7 +102,7 @@ class SyncEvents(_BlockingIterator[Event]):
         self.close()
 
 
-def _blocking(
+def _blocking[**P, T](
     operation: Callable[Concatenate[Client, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[SyncClient, P], T]:
     """Wrap an async method of ``Client`` as a blocking method with the same signature."""
@@ -117,7 +114,7 @@ def _blocking(
     return call
 
 
-def _iterating(
+def _iterating[**P, T](
     operation: Callable[Concatenate[Client, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[SyncClient, P], Iterator[T]]:
     """Wrap a method of ``Client`` that returns an async iterator."""

@@ -11,7 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import outcome
 import structlog
@@ -20,11 +20,10 @@ import trio
 from telegraft.impl.embedded.node import Node, has_stopped, stopped_during_call, timed_out
 from telegraft.impl.node.service import NodeStatus
 
-T = TypeVar("T")
 log = structlog.get_logger()
 
 
-def _resolve(future: asyncio.Future[T], value: T) -> None:
+def _resolve[T](future: asyncio.Future[T], value: T) -> None:
     """Give a future its result from any thread, unless it was cancelled or its loop is closed."""
 
     def resolve() -> None:
@@ -74,7 +73,7 @@ class _BridgedNode(Node):
     def _time_limit(self, timeout_s: float | None) -> AbstractAsyncContextManager[object]:
         return _raising_timeout(timeout_s)
 
-    async def _call(self, call: Callable[[], Awaitable[T]], *, has_effect: bool = False) -> T:
+    async def _call[T](self, call: Callable[[], Awaitable[T]], *, has_effect: bool = False) -> T:
         done: asyncio.Future[outcome.Outcome[T]] = asyncio.get_running_loop().create_future()
         scope = trio.CancelScope()
 

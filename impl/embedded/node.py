@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 import trio
 from msgspec import msgpack
@@ -32,8 +32,6 @@ from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.state_machine import Refused
 
 MAX_REQUEST_ID_BYTES = 255
-
-T = TypeVar("T")
 
 
 class Node:
@@ -188,7 +186,7 @@ class Node:
 
     # --- calls -------------------------------------------------------------------------------------------------------
 
-    async def _call(self, call: Callable[[], Awaitable[T]], *, has_effect: bool = False) -> T:
+    async def _call[T](self, call: Callable[[], Awaitable[T]], *, has_effect: bool = False) -> T:
         """Run a call in the node's loop, and end it if the node stops."""
         await trio.lowlevel.checkpoint()
         if self._final_status is not None:
@@ -232,7 +230,7 @@ def timed_out(timeout_s: float | None) -> TimeoutError:
     return TimeoutError(f"The condition did not hold within {timeout_s} s")
 
 
-def _holds(predicate: Callable[[T], object], value: T) -> bool:
+def _holds[T](predicate: Callable[[T], object], value: T) -> bool:
     result = predicate(value)
     if inspect.iscoroutine(result):
         result.close()

@@ -7,7 +7,7 @@ Every request ends in one of three ways: with a response, with ``NotDone`` (no e
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from copy import copy
-from typing import Literal, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
@@ -45,10 +45,7 @@ class OutcomeUnknown(Exception):
         self.detail = detail
 
 
-Failure = TypeVar("Failure", bound=Exception)
-
-
-def detached(failure: Failure) -> Failure:
+def detached[Failure: Exception](failure: Failure) -> Failure:
     """Return a copy of a request's failure without its traceback and context.
 
     A raised exception refers to the frames that it has passed. If one of them keeps it in a variable, that cycle holds

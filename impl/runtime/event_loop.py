@@ -37,7 +37,7 @@ import types
 from collections import deque
 from collections.abc import Awaitable, Generator
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import trio
 from outcome import Error, Value
@@ -67,7 +67,6 @@ BULK_PATIENCE_S = 0.3
 MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
-T = TypeVar("T")
 
 _WAIT = object()
 """Yielded by a task to suspend itself in the inner loop."""
@@ -175,7 +174,7 @@ async def sleep(duration_s: float) -> None:
     await alarm.wait()
 
 
-class Waiter(Generic[T]):
+class Waiter[T]:
     """Lets one task at a time wait for a value that another task supplies."""
 
     __slots__ = ("task", "value")

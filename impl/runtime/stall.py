@@ -1,7 +1,6 @@
 """Limits the time that work may go without progress. Work that grows with the data cannot have a fixed time limit."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import trio
 
@@ -9,10 +8,8 @@ from telegraft.impl.runtime.output import leaf_exceptions
 
 POLL_S = 1.0
 
-T = TypeVar("T")
 
-
-async def run_until_stalled(
+async def run_until_stalled[T](
     work: Callable[[], Awaitable[T]], progress: Callable[[], Awaitable[object]], timeout_s: float
 ) -> T | None:
     """Return the result of ``work``, or cancel it and return None once ``progress``, which is called every ``POLL_S``,

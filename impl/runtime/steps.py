@@ -4,7 +4,7 @@ import math
 from collections.abc import AsyncIterator, Iterable, Iterator
 from io import BytesIO
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -23,10 +23,8 @@ MIN_DELAY_S: Final = 0.003
 MAX_ENTRY_PAUSE_S: Final = 0.1
 """The longest such pause, so that the work advances under any load."""
 
-T = TypeVar("T")
 
-
-async def in_steps(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+async def in_steps[T](items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
     """Yield the items in lists of at most ``size``, and let other tasks run after each full list."""
     remaining = iter(items)
     while step := [*islice(remaining, size)]:

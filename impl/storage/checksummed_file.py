@@ -5,7 +5,6 @@ New content is written to a draft (a temporary file), synced and renamed, so a c
 
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -13,8 +12,6 @@ from telegraft.impl.runtime.checksum import crc32c
 from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, disk_operation
 from telegraft.impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
-
-T = TypeVar("T", bound=msgspec.Struct)
 
 
 class _FormatOnly(msgspec.Struct, frozen=True):
@@ -33,7 +30,9 @@ def is_intact(content: bytes) -> bool:
     return checksum_line == _checksum_line(line)
 
 
-def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int) -> T:
+def decode_line[T: msgspec.Struct](
+    file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int
+) -> T:
     """Verify the checksum in a file's content, and decode its JSON as ``kind``.
 
     Raises ``FormatTooNew``, ``FormatTooOld`` or ``LogDamaged``, whose message refers to the file as ``what``.

@@ -9,7 +9,6 @@ A node keeps a link to:
 """
 
 from collections.abc import Callable, Mapping
-from typing import Generic, TypeVar
 
 from telegraft.impl.raft.messages import NodeId
 
@@ -22,10 +21,8 @@ member and for its responses."""
 MAX_STRANGERS = 16
 """Maximum links to non-peers: more than ever join or leave at once."""
 
-L = TypeVar("L")
 
-
-class Links(Generic[L]):
+class Links[L]:
     """One node's links. The callbacks ``make`` and ``end`` open and close a link; ``linger`` is called for a removed
     peer and must call ``end_linger`` after ``LINGER_S``."""
 

@@ -34,7 +34,7 @@ dive can prove one."""
 Lookahead: TypeAlias = Callable[[int, int, int, int], object]
 """Given a configuration without its trail, returns a read that can never become legal from there, or None."""
 
-Branch: TypeAlias = "tuple[int, int, int, int, Trail | None, tuple[Lost, ...], float]"
+type Branch = tuple[int, int, int, int, Trail | None, tuple[Lost, ...], float]
 """A configuration, the lost calls that may follow in their preferred order, and the jumps that are left."""
 
 

@@ -30,13 +30,13 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
 
-Trail: TypeAlias = "tuple[Trail | None, Operation]"
+type Trail = tuple[Trail | None, Operation]
 """An order as a linked list, last operation first."""
 
 OpenOperation: TypeAlias = tuple[int, int, Operation]
 """An open operation with its bit and its class."""
 
-Variants: TypeAlias = "list[tuple[int, Trail | None]]"
+type Variants = list[tuple[int, Trail | None]]
 """Configurations that differ only in the unknown operations used: the mask of those, and the order."""
 
 Configurations: TypeAlias = dict[tuple[int, int], Variants]

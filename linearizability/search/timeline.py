@@ -9,10 +9,10 @@ from linearizability.history import OK, Operation, by_call
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
 
-Trail: TypeAlias = "tuple[Trail | None, int, Configuration | None]"
+type Trail = tuple[Trail | None, int, Configuration | None]
 """An order as a linked list, last operation first. An entry has a place and, for a branch, the configuration before."""
 
-Configuration: TypeAlias = "tuple[int, int, int, int, Trail | None]"
+type Configuration = tuple[int, int, int, int, Trail | None]
 """A return number, a mask, a state and the used unknown operations, with the order that led there."""
 
 MIN_RETURNS_PER_SWEEP = 8

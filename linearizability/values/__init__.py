@@ -19,14 +19,12 @@ from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
 from numbers import Integral, Rational
-from typing import Any, TypeVar
+from typing import Any
 
 from linearizability.history import INITIAL, UNKNOWN, Operation, Unknown
 from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import same_classes
 from linearizability.values.packed_sets import PackedSet
-
-Item = TypeVar("Item")
 
 MAX_DESCRIPTION_CHARACTERS = 160
 """Longer descriptions lose their middle, since the ends of queues, logs and strings matter most."""
@@ -134,7 +132,7 @@ def _near(text: str, place: int) -> str:
     return before + after
 
 
-def sorted_for_display(values: Iterable[Item]) -> list[Item]:
+def sorted_for_display[Item](values: Iterable[Item]) -> list[Item]:
     """Sort values of mixed types: numbers by size, tuples by their parts, the rest by ``repr``."""
     return sorted(
         values, key=lambda value: [*map(_sort_key, value if isinstance(value, tuple) else (value,)), _sort_key(value)]

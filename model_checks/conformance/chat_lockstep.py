@@ -19,7 +19,7 @@ import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import takewhile
-from typing import Any, NamedTuple, TypeAlias, TypeVar, cast, get_args
+from typing import Any, NamedTuple, TypeAlias, cast, get_args
 
 import msgspec
 
@@ -34,8 +34,6 @@ from telegraft.impl.chat.store.logical_state import RETENTION_MS
 from telegraft.impl.raft.messages import Entry
 from telegraft.spec import chat as spec
 from telegraft.spec.chat import account_types, directory, file_types, files, old_rules, service, timeline, user_views
-
-T = TypeVar("T")
 
 NO_OP = None
 """A step that stands for the empty entry with which a leader begins its term."""
@@ -131,7 +129,7 @@ def expect(what: str, wanted: object, found: object) -> None:
     raise Divergence(what, wanted, found)
 
 
-def attempt(what: str, wanted: object, call: Callable[[], T]) -> T:
+def attempt[T](what: str, wanted: object, call: Callable[[], T]) -> T:
     """Return the result of a call of the implementation. The specification is total, so an exception diverges."""
     try:
         return call()

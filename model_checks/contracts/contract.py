@@ -8,11 +8,9 @@ between symbols.
 import inspect
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias
 
 from telegraft.model_checks.mutants import Bug, Replacement
-
-Predicate = TypeVar("Predicate", bound=Callable[..., bool])
 
 Arguments: TypeAlias = dict[str, int | list[int]]
 
@@ -63,7 +61,9 @@ def format_arguments(arguments: Arguments) -> str:
     return f"({', '.join(f'{name}={value}' for name, value in arguments.items())})"
 
 
-def contract(source: str, *bugs: Bug, is_slow: bool = False) -> Callable[[Predicate], Predicate]:
+def contract[Predicate: Callable[..., bool]](
+    source: str, *bugs: Bug, is_slow: bool = False
+) -> Callable[[Predicate], Predicate]:
     """Return a decorator that marks a predicate as a contract. ``source`` cites the rule's origin."""
 
     def decorate(predicate: Predicate) -> Predicate:

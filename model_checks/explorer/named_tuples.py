@@ -20,7 +20,7 @@ from contextvars import ContextVar
 from functools import cache, lru_cache
 from pathlib import Path
 from types import FunctionType, ModuleType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from linearizability.values.named_tuples import class_identity
 
@@ -30,7 +30,6 @@ STANDARD_LIBRARY = Path(threading.__file__).parent
 
 IMPORT = re.compile(r"\bfrom +([\w.]+) +import\b|\bimport +([\w., ]+)")
 
-T = TypeVar("T")
 
 Referee = Callable[[Any, Any], bool]
 """Given two named tuples that differ only in their class, returns the result of ``==``."""
@@ -50,7 +49,7 @@ def refuse_to_merge(one: Any, other: Any) -> bool:
     raise ClassesMerged
 
 
-def unwatched(callback: Callable[[T], None]) -> Callable[[T], None]:
+def unwatched[T](callback: Callable[[T], None]) -> Callable[[T], None]:
     """Return a callback whose comparisons no referee sees, since they are none of the model's."""
 
     def call(argument: T) -> None:

@@ -9,7 +9,7 @@ until an ``Fsync`` makes it durable. Appends may be sent earlier (dissertation 1
 and a candidate its own vote, only once they are durable.
 """
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from telegraft.spec.language import Disabled
 from telegraft.spec.raft.constants import Constants
@@ -36,7 +36,7 @@ class StepResult(NamedTuple):
     served: tuple[Read, ...] = ()  # reads that were answered
 
 
-Held: TypeAlias = "tuple[tuple[int, Message], ...]"
+type Held = tuple[tuple[int, Message], ...]
 
 
 def sort_held(held: Held) -> Held:

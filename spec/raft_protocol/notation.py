@@ -8,16 +8,12 @@ The annotation of a parameter names its sort. The translator refuses everything 
 
 from collections.abc import Callable
 from types import ModuleType
-from typing import Any, NamedTuple, TypeAlias, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any, NamedTuple, TypeAlias
 
 Statement: TypeAlias = Callable[..., bool]
 
 
-class Table(dict[K, V]):
+class Table[K, V](dict[K, V]):
     """A variable of the protocol: a total function that has its initial value wherever nothing was assigned."""
 
     __slots__ = ("initial",)
@@ -33,7 +29,7 @@ def implies(premise: bool, conclusion: bool) -> bool:
     return not premise or conclusion
 
 
-def primitive(function: F) -> F:
+def primitive[F: Callable[..., Any]](function: F) -> F:
     """Mark a function whose body the solver does not see. It knows only what the axioms say about it."""
     vars(function)["is_primitive"] = True
     return function

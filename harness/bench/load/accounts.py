@@ -15,7 +15,7 @@ from functools import partial
 from itertools import count, cycle
 from random import SystemRandom
 from time import perf_counter
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -37,8 +37,6 @@ CALL_TIMEOUT_S = 30.0
 
 ACCOUNTS = 10
 """Shared accounts. A node allows a burst of 50 logins per address, and a few thousand messages per second per user."""
-
-T = TypeVar("T")
 
 
 LOGIN_TIMEOUT_S = 10.0
@@ -164,7 +162,7 @@ class Setup:
         return done.reply
 
 
-async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
+async def run_concurrently[T](calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
     """Run ``CONCURRENCY`` calls at a time and return the results in order. Raises the first ``BenchmarkError``."""
     results: dict[int, T] = {}
     failed: list[BenchmarkError] = []

@@ -18,15 +18,13 @@ import sys
 from collections.abc import Collection
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
 from telegraft.harness.params.base import SYSTEM_FILES
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.config import ConfigError, read_toml
-
-T = TypeVar("T")
 
 Name = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*\Z")]
 """Names are also those of folders."""
@@ -134,7 +132,7 @@ class Catalog(msgspec.Struct, forbid_unknown_fields=True):
         return [word] if word in self.bugs else [name for name in self.bugs if name.startswith(f"{word}-")]
 
 
-def _convert(table: object, kind: type[T], where: str) -> T:
+def _convert[T](table: object, kind: type[T], where: str) -> T:
     try:
         return msgspec.convert(table, kind)
     except msgspec.ValidationError as error:

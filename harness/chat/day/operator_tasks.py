@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 import tomli_w
@@ -32,7 +32,6 @@ OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
 """Frequent snapshots and a short log, so that a joining node needs a snapshot."""
 
 PAUSE_S = 0.2
-Result = TypeVar("Result")
 
 
 POLL_S = 0.1
@@ -115,7 +114,7 @@ class Operator:
         while (await self.status())["leader_id"] != target:
             await self._retry(lambda group: group.transfer(target))
 
-    async def _retry(self, command: Callable[[ClusterAdmin], Awaitable[Result]]) -> Result:
+    async def _retry[Result](self, command: Callable[[ClusterAdmin], Awaitable[Result]]) -> Result:
         while True:
             for url in self._urls():
                 try:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, TypeAlias
 
 from telegraft.harness.chat.replay import api_model
 from telegraft.harness.chat.replay.api_model import ANY, Json, Question, ask, matches, problem
@@ -124,9 +124,6 @@ class Part:
         return " ".join(words)
 
 
-P = TypeVar("P", bound=Part)
-
-
 def parts_asked_by(q: Question) -> list[tuple[Any, ...]]:
     """Return the commands that a request may commit: one tuple per message of a batch, or else a single tuple.
 
@@ -182,7 +179,7 @@ def _keys_of_requests(write: CommittedWrite) -> tuple[Hashable, Hashable]:
     return _key(write.command), (_requested_type(write.command), ANY)
 
 
-class Ledger(Generic[P]):
+class Ledger[P: Part]:
     """The requests and the committed writes of one run, and the sessions and passwords that they created."""
 
     def __init__(self, log: SpecifiedLog) -> None:

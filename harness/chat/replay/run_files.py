@@ -12,7 +12,7 @@ import hashlib
 import zlib
 from base64 import b64decode, b64encode
 from pathlib import Path
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -50,8 +50,6 @@ SECRET_CHARACTERS = 43
 MAX_UPLOAD_BYTES = 1024 * 1024
 """More than any recorded request or command carries."""
 
-R = TypeVar("R")
-
 
 class UnusableFile(Exception):
     """A file cannot serve as evidence. The message names it and the cause."""
@@ -66,7 +64,7 @@ class _Trailer(msgspec.Struct):
     sha256: str
 
 
-class Contents(NamedTuple, Generic[R]):
+class Contents[R](NamedTuple):
     records: list[R]
     is_unchanged: bool
     version: int
@@ -117,7 +115,7 @@ class RecordWriter:
             self._file.write(msgspec.json.encode(_Trailer(self._digest.hexdigest())) + b"\n")
 
 
-def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
+def read_records[R](path: Path, run_id: object, kind: type[R]) -> Contents[R]:
     """Return the records of a request or log file, decoded as ``kind``, and whether they still match its digest.
 
     Raises ``UnusableFile`` if the file is unreadable, malformed or truncated, or belongs to another run.
@@ -153,7 +151,7 @@ def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
     return Contents(records, digest.hexdigest() == trailer.sha256, header.version)
 
 
-def _decode(path: Path, number: int, line: bytes, kind: type[R]) -> R:
+def _decode[R](path: Path, number: int, line: bytes, kind: type[R]) -> R:
     try:
         return msgspec.json.decode(line, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

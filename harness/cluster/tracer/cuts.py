@@ -18,11 +18,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from enum import IntEnum
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer.messages import Peers
-
-T = TypeVar("T")
 
 ATTEMPTS = 4
 
@@ -61,7 +59,7 @@ def connect_tracers(members: int, resources: ExitStack) -> list[Peers]:
     return [Peers(own, reader, outboxes, turn) for own, (reader, _) in enumerate(inboxes)]
 
 
-class Cuts(Generic[T]):
+class Cuts[T]:
     """One tracer's part in all cuts. Methods raise ``OSError``.
 
     ``read`` takes the number of the attempt, and returns None if the files are changing. ``keep`` gets what was read

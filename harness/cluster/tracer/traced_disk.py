@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
-from typing import TypeVar
 
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.tracer import start_calls
@@ -46,8 +45,6 @@ from telegraft.harness.cluster.tracer.messages import (
     WatchStart,
 )
 from telegraft.harness.cluster.tracer.system_calls import aimed_calls, ptrace, seccomp, sync_calls
-
-T = TypeVar("T")
 
 REPLY_TIMEOUT_S = 120.0
 """A rollback of the most data that a node may have takes seconds."""
@@ -145,7 +142,7 @@ class TracedDisk:
             )
         self._connection.send(self.settings)
 
-    def spawn(self, start: Callable[..., T]) -> T:
+    def spawn[T](self, start: Callable[..., T]) -> T:
         """Trace the process that ``start`` creates, and its descendants. Raises ``FaultUnsupported``.
 
         ``start`` gets the argument ``before_exec``, a function that the new process must call.

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -51,8 +50,6 @@ from telegraft.impl.cli.portable_paths import portable
 
 MAX_PLAN_BYTES = 1024 * 1024
 
-Saved = TypeVar("Saved", Plan, Summary)
-
 
 class _AnySummary(BaseSummary, kw_only=True):
     """Reads the verdict of any release, whatever the form of its counterexample and code coverage."""
@@ -80,7 +77,7 @@ def load_plan(path: Path, finder: CodeFinder | None = None) -> Plan:
     return plan
 
 
-def _with_local_code(saved: Saved, finder: CodeFinder) -> Saved:
+def _with_local_code[Saved: (Plan, Summary)](saved: Saved, finder: CodeFinder) -> Saved:
     file, _ = split_reference(saved.service)
     service = finder.file(file) + saved.service.removeprefix(file)
     state_machine = finder.file(saved.state_machine)

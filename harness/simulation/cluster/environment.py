@@ -4,7 +4,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -14,8 +14,6 @@ from telegraft.harness.simulation.runtime.scheduler import BlockingCall, Process
 from telegraft.impl.node.threads.thread_start import run_once_started
 from telegraft.impl.node.threads.worker_thread import Worker
 from telegraft.impl.runtime.sockets.direct_socket import DirectSocket, direct_socket
-
-T = TypeVar("T")
 
 
 @direct_socket.register
@@ -35,14 +33,14 @@ class SimulatedThreads:
         self._process = process
         self._latency_s = latency_s
 
-    def begin(self, function: Callable[..., T], *arguments: Any) -> BlockingCall[T]:
+    def begin[T](self, function: Callable[..., T], *arguments: Any) -> BlockingCall[T]:
         half_s = self._latency_s() / 2
         return BlockingCall(self._process, partial(function, *arguments), half_s, half_s)
 
-    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *arguments: Any) -> T:
         return await run_once_started(self._run_on_new_thread, function, *arguments)
 
-    async def _run_on_new_thread(self, function: Callable[[], T]) -> T:
+    async def _run_on_new_thread[T](self, function: Callable[[], T]) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._call_sites.draw("thread.start", ("EAGAIN",)):
             raise ThreadLimitReached("can't start new thread")

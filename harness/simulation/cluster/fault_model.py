@@ -1,7 +1,7 @@
 """Keeps damage within what a cluster repairs unaided: an intact majority of all voters that may be in force."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.messages import Base
@@ -18,10 +18,7 @@ class Host(Protocol):
     def peer_address(self) -> str: ...
 
 
-M = TypeVar("M", bound=Host)
-
-
-class FaultModel(Generic[M]):
+class FaultModel[M: Host]:
     """Follows the committed configuration and the repairs of one cluster. It permits nothing unless it observes it."""
 
     def __init__(self, machines: Mapping[int, M]) -> None:

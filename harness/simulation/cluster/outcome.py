@@ -5,7 +5,7 @@ from collections.abc import Callable
 from hashlib import blake2b
 from pathlib import Path
 from traceback import extract_tb, format_exception
-from typing import Literal, TypeVarTuple
+from typing import Literal
 
 import msgspec
 import trio
@@ -17,8 +17,6 @@ from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 
 CHECK_FAILED = "check-failed"
 """The property of a run that ended with an error in a check, and so has no verdict."""
-
-Ts = TypeVarTuple("Ts")
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -119,7 +117,7 @@ class Journal:
         detail = f"{type(error).__name__} at {Path(place.filename).name}:{place.lineno}: {error}"
         self.fail(CHECK_FAILED, detail, traceback="".join(format_exception(error)))
 
-    def guarded(self, observer: Callable[[*Ts], object]) -> Callable[[*Ts], None]:
+    def guarded[*Ts](self, observer: Callable[[*Ts], object]) -> Callable[[*Ts], None]:
         """Return an observer whose errors never reach its caller, which would be blamed for them or hide them."""
 
         def call(*arguments: *Ts) -> None:
@@ -130,7 +128,7 @@ class Journal:
 
         return call
 
-    def observe(self, hook: list[Callable[[*Ts], None]], observer: Callable[[*Ts], object]) -> None:
+    def observe[*Ts](self, hook: list[Callable[[*Ts], None]], observer: Callable[[*Ts], object]) -> None:
         """Add a check's observer to a hook, such as ``Driver.on_step``."""
         hook.append(self.guarded(observer))
 

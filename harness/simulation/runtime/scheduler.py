@@ -16,14 +16,12 @@ from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from heapq import heappop, heappush
 from itertools import count
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import outcome
 import trio
 from trio._core import _run as trio_internals
 from trio._core._thread_cache import THREAD_CACHE
-
-T = TypeVar("T")
 
 CURRENT_PROCESS: ContextVar[Process] = ContextVar("process")
 """The process of the running task or blocking call. Child tasks inherit it."""
@@ -165,7 +163,7 @@ class Process:
         self.resume()
 
 
-class BlockingCall(Generic[T]):
+class BlockingCall[T]:
     """Stands in for a call on a thread: it runs in one step after ``before_s``, and reports ``after_s`` later."""
 
     def __init__(self, process: Process, function: Callable[[], T], before_s: float, after_s: float) -> None:
@@ -219,7 +217,7 @@ def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
         THREAD_CACHE._idle_workers = dict(THREAD_CACHE._idle_workers)
 
 
-async def wait_out(problem: Callable[[], T], timeout_s: float) -> T:
+async def wait_out[T](problem: Callable[[], T], timeout_s: float) -> T:
     """Poll ``problem`` until its result is false or ``timeout_s`` has passed, and return the last result."""
     deadline_s = trio.current_time() + timeout_s
     while True:  # there is no single event to wait for
@@ -229,7 +227,7 @@ async def wait_out(problem: Callable[[], T], timeout_s: float) -> T:
         await trio.sleep(POLL_S)
 
 
-def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:
+def run_deterministically[T](main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:
     """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time.
 
     The garbage collector is off meanwhile: its timing depends on earlier runs, and finalizers can start tasks."""

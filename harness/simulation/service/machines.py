@@ -3,7 +3,7 @@
 import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from telegraft.harness.simulation.cluster.machines import (
     CLUSTER_NAME,
@@ -24,8 +24,6 @@ from telegraft.impl.embedded.node import Node
 from telegraft.impl.node import reasons
 from telegraft.impl.node.disk.data_directory import check_owner
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
-
-T = TypeVar("T")
 
 
 def peer_address(node_id: int) -> str:
@@ -83,7 +81,7 @@ class ServiceMachine(Machine):
     def is_open(self) -> bool:
         return self._open is not None and self._open[0] is self.process
 
-    async def call(self, function: Callable[[Node], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Make a call in the program on this machine. If that is killed meanwhile, the outcome is unknown."""
         if self._open is None or not self.is_open:
             raise NotDone(reasons.STOPPED, "its program is not running")

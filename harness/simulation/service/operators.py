@@ -9,7 +9,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -27,8 +27,6 @@ from telegraft.impl.storage.snapshot_file import payload
 
 RETRY_S = 0.1
 TIMEOUT_S = 2.0
-
-T = TypeVar("T")
 
 
 class Backup(NamedTuple):
@@ -51,7 +49,7 @@ class ServiceOperator:
         self.problem = ""
         """Why the last call failed."""
 
-    async def _insist(self, call: Callable[[Node], Awaitable[T]], random: Random, avoided: int = 0) -> T:
+    async def _insist[T](self, call: Callable[[Node], Awaitable[T]], random: Random, avoided: int = 0) -> T:
         """Repeat a call on random members, other than ``avoided``, until it succeeds."""
         members = [node_id for node_id in self._cluster.members if node_id != avoided]
         while True:

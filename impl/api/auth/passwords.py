@@ -13,7 +13,7 @@ password that is not ASCII is tried in each of its forms.
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import trio
 
@@ -33,7 +33,6 @@ MAX_WAITING: Final = 32
 """The maximum number of queued requests, which amounts to one or two seconds of work."""
 
 Cost: TypeAlias = tuple[int, int] | None
-T = TypeVar("T")
 
 
 class Passwords:
@@ -51,7 +50,7 @@ class Passwords:
         """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""
         return await self._run(_verify, password, hashed)
 
-    async def _run(self, function: Callable[..., T], *arguments: str | bytes) -> T:
+    async def _run[T](self, function: Callable[..., T], *arguments: str | bytes) -> T:
         """Call a function in the low-priority password-hashing thread. Raises ``NotDone`` if too many calls wait."""
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
             raise NotDone(reasons.OVERLOADED, "too many concurrent logins")

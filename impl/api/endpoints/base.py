@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import TypeVar
 
 import msgspec
 import structlog
@@ -31,9 +30,6 @@ from telegraft.impl.node.service import ClusterService, Consistency, NotDone, Ou
 from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.runtime.event_loop import current_time
 from telegraft.impl.runtime.steps import EntryPacer, join_in_steps
-
-Expected = TypeVar("Expected")
-Item = TypeVar("Item")
 
 log = structlog.get_logger("telegraft.http")
 
@@ -114,7 +110,7 @@ class EndpointGroup(msgspec.Struct):
         await self._run(command)
         return schemas.Done()
 
-    async def _execute(
+    async def _execute[Expected](
         self, command: Command, expected: type[Expected], consistency: Consistency = "linearizable"
     ) -> Expected:
         """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
@@ -125,7 +121,7 @@ class EndpointGroup(msgspec.Struct):
             reply = await self._finish(command, reply)
         return expect(command, reply, expected)
 
-    async def _execute_step(
+    async def _execute_step[Expected](
         self,
         command: Command,
         expected: type[Expected],
@@ -184,7 +180,9 @@ class EndpointGroup(msgspec.Struct):
             raise OutcomeUnknown(f"a part of the work is done; repeat the request to finish it ({error})") from error
         return reply
 
-    async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
+    async def _encode_list[Item](
+        self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]
+    ) -> bytes:
         """Encode a response with a long list as JSON, and let other tasks run between batches of items.
 
         ``empty`` is the response with its only list left empty. The encoded ``items`` are spliced into that list.
@@ -207,7 +205,7 @@ class UnexpectedReply(Exception):
     """The chat service returned the wrong type of reply. This is a bug and results in a 500."""
 
 
-def expect(command: Command, reply: Reply, expected: type[Expected]) -> Expected:
+def expect[Expected](command: Command, reply: Reply, expected: type[Expected]) -> Expected:
     """Return the reply if it has the expected type. Raises ``Problem`` for a rejection."""
     if isinstance(reply, expected):
         return reply
@@ -220,7 +218,9 @@ def one_more(page: Page | None) -> Page | None:
     return None if page is None else Page(page.after, page.limit + 1)
 
 
-def cut(items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]) -> tuple[Sequence[Item], int | None]:
+def cut[Item](
+    items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]
+) -> tuple[Sequence[Item], int | None]:
     """Select the requested page from ``items``, which must be sorted by id; all of them if ``page`` is None. Return the
     selected items and the ``after`` cursor for the next page (None on the last page)."""
     if page is None:

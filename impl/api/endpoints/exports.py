@@ -102,7 +102,7 @@ class ExportEndpoints(EndpointGroup):
             await write((b"message", schemas.exported_message(found.chat_id, found.message)) for found in texts)
             page = commands.Page(texts[-1].message.message_id, PAGE_ITEMS)
 
-    async def _page(self, query: commands.Query, expected: type[Expected]) -> Expected:
+    async def _page[Expected](self, query: commands.Query, expected: type[Expected]) -> Expected:
         """Run one query within the caller's quota. Raises ``Problem`` or ``NotDone``."""
         admit = partial(self._step, costs.EXPORT, timeout_s=self._context.request_timeout_s)
         return await self._execute_step(query, expected, admit, PAGE_RETRIES)

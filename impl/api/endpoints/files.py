@@ -249,7 +249,7 @@ class FileEndpoints(EndpointGroup):
         with suppress(NotDone, OutcomeUnknown):
             await self._service.execute(cancel, timeout_s=self._context.request_timeout_s)
 
-    def _transfer_step(
+    def _transfer_step[Expected](
         self, command: commands.Command, expected: type[Expected], cost: costs.Cost
     ) -> Awaitable[Expected]:
         admit = partial(self._step, cost, timeout_s=CHUNK_TIMEOUT_S)

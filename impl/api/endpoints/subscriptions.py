@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import trio
 
@@ -39,8 +39,6 @@ from telegraft.impl.http.problems import Problem
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.runtime.event_loop import next_turn
-
-T = TypeVar("T")
 
 _PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.CLUSTER_RESTORED)
 
@@ -180,7 +178,7 @@ class SubscriptionEndpoints(EndpointGroup):
             raise NotDone(reasons.OVERLOADED, "the caller has exceeded the rate limit for reads") from None
 
 
-async def _or_close(subscriber: Subscriber, first_read: Awaitable[T]) -> T:
+async def _or_close[T](subscriber: Subscriber, first_read: Awaitable[T]) -> T:
     """Make the first read for a stream. If it fails, no stream will close the subscriber, so close it here."""
     try:
         return await _read(subscriber, first_read)
@@ -189,7 +187,7 @@ async def _or_close(subscriber: Subscriber, first_read: Awaitable[T]) -> T:
         raise
 
 
-async def _read(subscriber: Subscriber, read: Awaitable[T]) -> T:
+async def _read[T](subscriber: Subscriber, read: Awaitable[T]) -> T:
     """Await a subscriber's read, and convert the end of its subscription to ``Problem`` or ``NotDone``."""
     try:
         return await read

@@ -6,7 +6,7 @@ Frequent responses are encoded directly as bytes, because models take several ti
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -50,7 +50,6 @@ MESSAGE_CACHE_BYTES = 8 * 1024 * 1024
 TIMESTAMP_CACHE_SIZE = 1024
 """Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
 
-_Item = TypeVar("_Item")
 
 _json = msgspec.json.Encoder().encode
 
@@ -76,7 +75,7 @@ class _ItemCache(dict[Any, bytes]):
         return encoded
 
 
-def _cached(encode: Callable[[_Item], bytes], max_bytes: int = ITEM_CACHE_BYTES) -> Callable[[_Item], bytes]:
+def _cached[Item](encode: Callable[[Item], bytes], max_bytes: int = ITEM_CACHE_BYTES) -> Callable[[Item], bytes]:
     return _ItemCache(encode, max_bytes).__getitem__
 
 

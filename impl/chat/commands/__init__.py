@@ -9,7 +9,7 @@ and strings in the HTTP API.
 # ruff: noqa: F403, F405
 
 from collections.abc import Callable
-from typing import TypeAlias, TypeGuard, TypeVar, get_args, overload
+from typing import TypeAlias, TypeGuard, get_args, overload
 
 import msgspec
 
@@ -62,7 +62,6 @@ Write: TypeAlias = PlainWrite | WriteInSession
 Query: TypeAlias = PlainQuery | QueryInSession
 Command: TypeAlias = Write | Query
 
-W = TypeVar("W", bound=Write)
 
 MESSAGE_KINDS = {kind: text for declared in DECLARATIONS.values() for kind, text in declared.appends.items()}
 """What the text holds, for each kind of message."""
@@ -75,7 +74,7 @@ def is_write(command: Command) -> TypeGuard[Write]:
     return type(command) in _WRITES
 
 
-def stamped(command: W, proposed_id: int) -> W:
+def stamped[W: Write](command: W, proposed_id: int) -> W:
     """Return a copy of the command with ``proposed_id`` set: its *stamp*, a time-based id that the leader chooses."""
     if isinstance(command, WriteInSession):
         return msgspec.structs.replace(command, command=stamped(command.command, proposed_id))

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from telegraft.impl.chat.commands import CustomDigests, ListCustomDigests
 from telegraft.impl.chat.recovery import replayed
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 
 STEP_INSTRUCTIONS: Final = 1_000_000
 """The SQLite instructions per step of a long statement, such as one that creates an index. Each step takes the GIL."""
-
-T = TypeVar("T")
 
 
 def recorded_effects(machine: AnyMachine) -> frozenset[object]:
@@ -94,7 +92,7 @@ def replay(
         connection.set_progress_handler(step, STEP_INSTRUCTIONS)  # an exception interrupts the statement
         return connection
 
-    def in_steps(items: Iterable[T]) -> Iterator[T]:
+    def in_steps[T](items: Iterable[T]) -> Iterator[T]:
         for item in items:
             step()
             yield item

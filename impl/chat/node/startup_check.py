@@ -10,7 +10,7 @@ compared. ``telegraft.impl.chat.node.log_shortener`` keeps the log short enough 
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from telegraft.impl.chat.commands import PutChunk, in_session
 from telegraft.impl.chat.commands.batch_entry import is_batch_entry
@@ -29,8 +29,6 @@ from telegraft.impl.storage.wal import Wal
 
 LOG_MARGIN: Final = 2
 """The log may reach this multiple of the limit, because it grows further while a snapshot is taken."""
-
-T = TypeVar("T")
 
 
 class Deferred(Exception):
@@ -99,7 +97,7 @@ def export_fits(state: SnapshotSource, limit_bytes: int) -> bool:
     return size_bytes <= limit_bytes
 
 
-def _limited(items: Iterable[T], size_of: Callable[[T], int], limit_bytes: int) -> Iterator[T]:
+def _limited[T](items: Iterable[T], size_of: Callable[[T], int], limit_bytes: int) -> Iterator[T]:
     """Yield the items, and raise ``_TooLarge`` once their sizes exceed the limit."""
     size_bytes = 0
     for item in items:

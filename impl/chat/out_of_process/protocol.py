@@ -11,7 +11,7 @@ A connection starts with ``Release`` (the main connection), ``Read`` (an export)
 import socket
 import sqlite3
 from contextlib import suppress
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -244,14 +244,13 @@ def decode_error(failed: Failed) -> Exception:
 
 # --- the connection --------------------------------------------------------------------------------------------------
 
-T = TypeVar("T")
 
 _encode = msgspec.msgpack.Encoder().encode
 request_decoder: Final[msgspec.msgpack.Decoder[Request]] = msgspec.msgpack.Decoder(Request)
 response_decoder: Final[msgspec.msgpack.Decoder[Response]] = msgspec.msgpack.Decoder(Response)
 
 
-class Channel(Generic[T]):
+class Channel[T]:
     """One end of a socket that carries length-prefixed frames. Not thread-safe, except for ``abort``."""
 
     def __init__(self, connection: socket.socket, decoder: msgspec.msgpack.Decoder[T]) -> None:

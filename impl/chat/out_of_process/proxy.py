@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import structlog
 
@@ -60,7 +60,6 @@ COMMAND: Final = [sys.executable, "-P", "-m", "telegraft.impl", "statemachine", 
 
 STANDARD_ERROR: Final = 2
 
-T = TypeVar("T")
 log = structlog.get_logger()
 
 
@@ -197,7 +196,7 @@ class StateMachineProxy(BaseStateMachine):
         if channel is not None:
             channel.close()
 
-    def _with_retries(self, work: Callable[[Channel[Response]], T]) -> T:
+    def _with_retries[T](self, work: Callable[[Channel[Response]], T]) -> T:
         """Call ``work`` with the connection. If the process exits, reconnect, resend uncommitted entries and retry."""
         while True:
             self.acquire()

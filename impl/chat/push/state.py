@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -17,8 +17,6 @@ RECORD_INTERVAL_S: Final = 1.0
 TIMEOUT_S: Final = 5.0
 
 _NO_ACCESS_TO_CHAT: Final = frozenset({"not-a-member", "unknown-chat"})
-
-Expected = TypeVar("Expected")
 
 
 class PushState:
@@ -43,7 +41,7 @@ class PushState:
             in_session = commands.QueryInSession(session_id, query)
             return await self._service.execute(in_session, timeout_s=TIMEOUT_S, consistency="stale")
 
-    async def read(self, query: PlainQuery, session_id: int, expected: type[Expected]) -> Expected | None:
+    async def read[Expected](self, query: PlainQuery, session_id: int, expected: type[Expected]) -> Expected | None:
         """Like ``query``, but return None if the user has lost the chat. Raises ``Ended`` if the session is over."""
         reply = await self.query(query, session_id)
         if isinstance(reply, expected):

@@ -5,14 +5,12 @@ A query takes one statement for all its messages.
 
 import sqlite3
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from telegraft.impl.chat.commands import Event, File, Found, Message
-
-_InChat = TypeVar("_InChat", Event, Found)
 
 # Both statements select a key of the message, and then the arguments of ``_with``.
 _OF_PAGE: Final = """
@@ -46,7 +44,7 @@ def add_to_page(connection: sqlite3.Connection, chat_id: int, page: list[Message
     return tuple(by_seq.values())
 
 
-def add_to_each(connection: sqlite3.Connection, items: Sequence[_InChat]) -> tuple[_InChat, ...]:
+def add_to_each[InChat: (Event, Found)](connection: sqlite3.Connection, items: Sequence[InChat]) -> tuple[InChat, ...]:
     """Return events or results from any chats with the details of their messages, which some may have already."""
     if not items:
         return ()

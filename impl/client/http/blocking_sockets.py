@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 import httpx2
@@ -23,8 +23,6 @@ from telegraft.impl.client.http.exchange import SOCKET_POLL_S, DeadlinePassed
 from telegraft.impl.client.scheduling import seconds_until
 from telegraft.impl.client.timeouts import AttemptTimer
 from telegraft.impl.runtime.sockets.socket_progress import carried_bytes
-
-T = TypeVar("T")
 
 _streams: WeakSet[SocketStream] = WeakSet()
 
@@ -58,7 +56,7 @@ class SocketStream:
             sent_bytes = self._call(self._socket.send, buffer, httpx2.WriteError)
             buffer = buffer[sent_bytes:]
 
-    def _call(self, operation: Callable[[Any], T], argument: object, failure: type[Exception]) -> T:
+    def _call[T](self, operation: Callable[[Any], T], argument: object, failure: type[Exception]) -> T:
         timer = self.timer
         if timer is None:
             return self._call_until(self.deadline, operation, argument, failure)
@@ -70,7 +68,7 @@ class SocketStream:
                 timer.record_socket(carried_bytes(self._socket))
         raise DeadlinePassed
 
-    def _call_until(
+    def _call_until[T](
         self, deadline: float, operation: Callable[[Any], T], argument: object, failure: type[Exception]
     ) -> T:
         try:

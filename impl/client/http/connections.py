@@ -15,7 +15,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias
 
 import httpx2
 import msgspec
@@ -45,7 +45,6 @@ MAX_IDLE_S = 10.0
 SOCKET_EXTENSION = "telegraft.on_socket"
 """Names a function among a request's extensions, which a transport calls with each socket that it may use."""
 
-E = TypeVar("E", bound=BaseException)
 
 _WITHOUT_CERTIFICATES = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
@@ -112,7 +111,7 @@ def https_context() -> ssl.SSLContext:
     return _tls_of_environment() or _like_nodes(httpx2.create_ssl_context(trust_env=False))
 
 
-def _cause(error: BaseException | None, kind: type[E]) -> E | None:
+def _cause[E: BaseException](error: BaseException | None, kind: type[E]) -> E | None:
     """Return the first exception of this type among an error and its causes."""
     while error is not None and not isinstance(error, kind):
         # A group holds one exception for each address of the host.

@@ -5,7 +5,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import httpx2
 import outcome
@@ -13,8 +13,6 @@ import trio
 
 from telegraft.impl.client.http.async_exchange import AsyncHttp
 from telegraft.impl.client.http.exchange import HttpRequest, HttpResponse, StreamedBody
-
-T = TypeVar("T")
 
 _Results = queue.SimpleQueue[outcome.Outcome[Any]]
 
@@ -63,7 +61,7 @@ class TransportThread:
         except trio.RunFinishedError:
             on_refusal()
 
-    def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Run a function on the thread and wait for it. An interrupt cancels it."""
         results = _Results()
         scope = trio.CancelScope()

@@ -17,7 +17,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from random import Random
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 import msgspec
 import structlog
@@ -52,9 +52,7 @@ from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 from telegraft.impl.storage.spare_copy import needs_repair, repair
 from telegraft.impl.storage.wal import Wal
 
-M = TypeVar("M", bound=StateMachine)
-
-OpenMachine: TypeAlias = Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M]
+type OpenMachine[M: StateMachine] = Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M]
 
 FILES_WITH_COPY = (IDENTITY_FILE, INCARNATION_FILE, PINS_FILE)
 
@@ -67,7 +65,7 @@ MAX_REPAIRS = 3
 log = structlog.get_logger()
 
 
-class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
+class OpenDirectory[M: StateMachine](msgspec.Struct, frozen=True):
     """The parts of an open data directory, from which a node starts."""
 
     identity: Identity
@@ -95,7 +93,7 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
         self.wal.close()
 
 
-def open_directory(
+def open_directory[M: StateMachine](
     disk: Disk,
     config: NodeConfig,
     open_machine: OpenMachine[M],
@@ -131,7 +129,7 @@ def open_directory(
     return _open(disk, config, identity, open_machine, stored_index, limits)
 
 
-def _in_initial_state(open_machine: OpenMachine[M]) -> OpenMachine[M]:
+def _in_initial_state[M: StateMachine](open_machine: OpenMachine[M]) -> OpenMachine[M]:
     return lambda identity, *_: open_machine(identity, Base(), [], lambda: None)
 
 
@@ -140,7 +138,7 @@ def set_damaged_snapshot_aside(snapshots: SnapshotStore, damage: SnapshotDamaged
     log.warning("a damaged snapshot is set aside", file=damage.file.name, offset=damage.offset, do="check the disk")
 
 
-def _open(
+def _open[M: StateMachine](
     disk: Disk,
     config: NodeConfig,
     identity: Identity,

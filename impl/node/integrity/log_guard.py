@@ -17,7 +17,6 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -47,8 +46,6 @@ MARK_PERIOD_S = 1.0
 
 WAITING = "It waits for the leader to repair it"
 
-T = TypeVar("T")
-
 
 class _History(msgspec.Struct, frozen=True, array_like=True):
     """The content of ``Hello.history``."""
@@ -57,7 +54,7 @@ class _History(msgspec.Struct, frozen=True, array_like=True):
     mark: Mark | None = None  # the latest that the sender has of the target
 
 
-def _decode(body: bytes, kind: type[T]) -> T | None:
+def _decode[T](body: bytes, kind: type[T]) -> T | None:
     """Decode a peer's message as type ``kind``. Return None if it is malformed."""
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
         return msgspec.msgpack.decode(body, type=kind)
@@ -155,7 +152,7 @@ class LogGuard:
             self._send_marks()
             await self._wake.wait()
 
-    async def _try_to_store(self, save: Callable[[T], None], content: T) -> None:
+    async def _try_to_store[T](self, save: Callable[[T], None], content: T) -> None:
         """Write a file. If the disk is full or the directory is gone, leave it to a later attempt."""
         try:
             await self._run_blocking(save, content)

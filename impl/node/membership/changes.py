@@ -12,7 +12,6 @@ learns one from that member's ``Hello`` or from other members (``telegraft.impl.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -53,8 +52,6 @@ REFUSAL_MESSAGES: dict[Reason, str] = {
 
 
 Address = tuple[str, int]
-
-T = TypeVar("T")
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
@@ -286,7 +283,7 @@ def _encode_confirm(confirm: bool) -> bytes:
     return b"\1" if confirm else b""
 
 
-def msgpack_codec(contents: type[T]) -> tuple[Callable[[T], bytes], Callable[[bytes], T]]:
+def msgpack_codec[T](contents: type[T]) -> tuple[Callable[[T], bytes], Callable[[bytes], T]]:
     """Return a MessagePack encoder and decoder for a forwarded request or response."""
     return msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(contents).decode
 

@@ -29,7 +29,7 @@ from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 import structlog
@@ -49,8 +49,6 @@ from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 WRITER = "state machine"
 """The state machine's name in ``DiskMonitor``."""
 
-T = TypeVar("T")
-M = TypeVar("M", bound=StateMachine)
 log = structlog.get_logger()
 
 
@@ -98,7 +96,7 @@ def _take_due(heap: list[_WaitingQuery], index: int, count: int) -> list[_Waitin
     return due
 
 
-class Applier(Generic[M]):
+class Applier[M: StateMachine]:
     """Owns the state machine, and runs the committed entries, queries and jobs that are queued for it."""
 
     def __init__(
@@ -262,7 +260,7 @@ class Applier(Generic[M]):
             if len(heap) > 2 * self._counters.waiting_queries:
                 heap[:] = sorted(waiting for waiting in heap if waiting.future.is_open)
 
-    async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
+    async def between_batches[T](self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine, and return its result.
 
         If the caller is cancelled, the result is passed to ``release`` for cleanup.
@@ -270,7 +268,9 @@ class Applier(Generic[M]):
         wait_for_result = self.schedule(job, release, 0)
         return await wait_for_result()
 
-    def schedule(self, job: Callable[[M], T], release: Callable[[T], None], index: int) -> Callable[[], Awaitable[T]]:
+    def schedule[T](
+        self, job: Callable[[M], T], release: Callable[[T], None], index: int
+    ) -> Callable[[], Awaitable[T]]:
         """Queue a job to run right after log entry ``index`` is applied, or at once if it already has been.
 
         Return an async function that waits for the job's result. The caller must await it, or the job's future leaks.
@@ -494,7 +494,7 @@ class Applier(Generic[M]):
         log.info(log_events.SNAPSHOT_INSTALLED, index=base.index)
         self._on_restored(base)
 
-    async def _retry_while_disk_full(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def _retry_while_disk_full[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``attempt``, retrying while the disk is full and serving queries in between."""
         while True:
             try:

@@ -7,15 +7,13 @@ timeout as an ordinary outcome (``DeadlineExceeded``), which the future's owner 
 
 import heapq
 import math
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 import trio
 
 from telegraft.impl.raft.events import Token
 from telegraft.impl.runtime.event_loop import Waiter, current_time
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
-
-T = TypeVar("T")
 
 
 class LeaderChanged(Exception):
@@ -30,7 +28,7 @@ CLOSED = DeadlineExceeded("the request has ended")
 """The outcome of a closed future. Replaces the response so that it can be freed."""
 
 
-class Future(Waiter[T | Exception]):
+class Future[T](Waiter[T | Exception]):
     """The future of one request: its ``outcome`` is a value or an exception. Leaving its context closes it."""
 
     __slots__ = ("_open", "token")
@@ -156,7 +154,7 @@ class Tokens:
         self.last: Token = 0
 
 
-class Futures(dict[Token, Future[T]]):
+class Futures[T](dict[Token, Future[T]]):
     """The futures of all pending requests of one kind, keyed by request id (token)."""
 
     def __init__(self, tokens: Tokens) -> None:

@@ -16,7 +16,7 @@ all of them.
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 import trio
@@ -49,12 +49,8 @@ RETRIED = frozenset(
 )
 """Reasons in ``NotDone`` after which another attempt may succeed, at the next leader or at the same one."""
 
-T = TypeVar("T")
-Q = TypeVar("Q")
-A = TypeVar("A")
 
-
-class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
+class RequestKind[Q, A](msgspec.Struct, frozen=True):
     """A type of leader-only request, with its handler and its codecs for forwarding."""
 
     number: int
@@ -146,7 +142,7 @@ class RequestRouter:
 
     # --- client requests ---------------------------------------------------------------------------------------------
 
-    def run_on_leader(
+    def run_on_leader[Q, A](
         self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
     ) -> Coroutine[Any, Any, A]:
         """Execute a request on the leader, with retries, and return its response.
@@ -171,7 +167,7 @@ class RequestRouter:
             return self.observed(ObservedRequest("other", deadline), call)
         return call
 
-    async def observed(self, request: ObservedRequest, call: Awaitable[T]) -> T:
+    async def observed[T](self, request: ObservedRequest, call: Awaitable[T]) -> T:
         """Await a request, and report it to ``on_request``. Callers save this coroutine if there is no observer."""
         for observe in self.on_request:
             observe(request)
@@ -188,7 +184,7 @@ class RequestRouter:
             for observe in self.on_request:
                 observe(request)
 
-    async def retry(
+    async def retry[T](
         self,
         attempt: Callable[[], Awaitable[T]],
         deadline: float,
@@ -302,7 +298,7 @@ class RequestRouter:
 
     # --- to the leader -----------------------------------------------------------------------------------------------
 
-    def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId = NOBODY) -> Awaitable[A]:
+    def ask[Q, A](self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId = NOBODY) -> Awaitable[A]:
         """Execute a request on the leader once. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``.
 
         If this node follows no leader, the request goes to ``leader``.
@@ -311,7 +307,7 @@ class RequestRouter:
             return kind.execute(request, deadline)
         return self._attempt_remotely(kind, request, deadline, leader)
 
-    async def _attempt_remotely(self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId) -> A:
+    async def _attempt_remotely[Q, A](self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId) -> A:
         """Forward a request to the leader once, and return its response. Waits for a leader if none is known."""
         leader = self._driver.core.leader_id or leader or await self.leader(deadline)
         if leader == self._node_id:  # this node was elected in the meantime

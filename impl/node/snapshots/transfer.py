@@ -12,7 +12,6 @@ it and has ``applier`` restore the state.
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 import msgspec
 import structlog
@@ -28,11 +27,10 @@ from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.storage.errors import DiskFull, SnapshotMissing
 from telegraft.impl.storage.snapshots import SnapshotStore
 
-T = TypeVar("T")
 log = structlog.get_logger()
 
 
-class ChunkRequests(Generic[T]):
+class ChunkRequests[T]:
     """A bounded queue of requests for each peer. Peers take turns."""
 
     def __init__(self, limits: Limits) -> None:

@@ -20,7 +20,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 import trio
@@ -44,7 +44,6 @@ from telegraft.impl.storage.wal import Wal
 TEMPORARY_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EACCES, errno.EPERM})
 """A read that fails with one of these says nothing about the file's content."""
 
-T = TypeVar("T")
 
 log = structlog.get_logger()
 
@@ -99,7 +98,7 @@ class SnapshotVerifier:
         started_s = self._check_started_s
         return self._steps if started_s is None else self._steps + int(self.timer_s() - started_s)
 
-    async def _run(self, state: SnapshotSource, function: Callable[..., T], *arguments: object) -> T:
+    async def _run[T](self, state: SnapshotSource, function: Callable[..., T], *arguments: object) -> T:
         """Call a function on a thread. End it early if the caller is canceled, so that it does not delay shutdown."""
         self._is_canceled = False
         done = trio.Event()

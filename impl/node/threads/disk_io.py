@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import structlog
 import trio
@@ -26,14 +26,13 @@ RETRY_S = 0.5
 HANGS_AFTER_S = 0.1
 """The longest time that a write of the log takes on a disk that is merely busy."""
 
-T = TypeVar("T")
 log = structlog.get_logger()
 
 
 class RunBlocking(Protocol):
     """A callable that runs a blocking function and waits for it to finish, even if the caller is cancelled."""
 
-    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
+    async def __call__[T](self, function: Callable[..., T], /, *arguments: Any) -> T: ...
 
 
 class ThreadPool:
@@ -42,16 +41,16 @@ class ThreadPool:
     def __init__(self, threads: int) -> None:
         self._limiter = trio.CapacityLimiter(threads)
 
-    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *arguments: Any) -> T:
         return await run_once_started(partial(trio.to_thread.run_sync, limiter=self._limiter), function, *arguments)
 
 
-async def run_detached(function: Callable[..., T], /, *arguments: Any) -> T:
+async def run_detached[T](function: Callable[..., T], /, *arguments: Any) -> T:
     """Call a function on a thread that is abandoned if the caller is canceled."""
     return await run_once_started(partial(trio.to_thread.run_sync, abandon_on_cancel=True), function, *arguments)
 
 
-async def run_once_space_allows(run_blocking: RunBlocking, function: Callable[..., T], /, *arguments: Any) -> T:
+async def run_once_space_allows[T](run_blocking: RunBlocking, function: Callable[..., T], /, *arguments: Any) -> T:
     """Repeat a blocking call for as long as it raises ``DiskFull``. With copy-on-write, even a removal can."""
     while True:
         with suppress(DiskFull):

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -20,15 +20,13 @@ NICENESS: Final = 5
 """The nice increment of the thread. Next to a busy thread it gets a quarter of a core, so a login takes 0.25 s.
 At 10 it would get a tenth."""
 
-T = TypeVar("T")
 
-
-async def run_at_low_priority(function: Callable[..., T], /, *arguments: Any) -> T:
+async def run_at_low_priority[T](function: Callable[..., T], /, *arguments: Any) -> T:
     """Call a function on the process's low-priority thread, and wait for it even if canceled."""
     return await run_once_started(_submit, function, *arguments)
 
 
-async def _submit(function: Callable[[], T]) -> T:
+async def _submit[T](function: Callable[[], T]) -> T:
     return await trio.to_thread.run_sync(lambda: _thread().submit(function).result())
 
 

@@ -2,14 +2,13 @@
 
 from collections.abc import Awaitable, Callable
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 import trio
 
 RETRY_S = 0.1
 
-T = TypeVar("T")
 log = structlog.get_logger()
 
 
@@ -23,7 +22,7 @@ async def pause_at_early_end(error: Exception, *, is_first: bool) -> None:
     await trio.sleep(RETRY_S)
 
 
-async def run_once_started(
+async def run_once_started[T](
     run_on_thread: Callable[[Callable[[], T]], Awaitable[T]], function: Callable[..., T], /, *arguments: Any
 ) -> T:
     """Pass a call to ``run_on_thread``, and again for as long as that cannot start its thread."""

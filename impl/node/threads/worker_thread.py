@@ -15,14 +15,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 import trio
 
 from telegraft.impl.node.threads.thread_start import pause_at_early_end
 from telegraft.impl.runtime.event_loop import Readable
-
-T = TypeVar("T")
 
 
 class Worker(Protocol):
@@ -36,7 +34,7 @@ class Worker(Protocol):
         """Wait until a call has begun and finished, and return its result or raise its exception."""
         ...
 
-    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *arguments: Any) -> T:
         """Run a blocking call and return its result."""
         self.begin(function, *arguments)
         return cast("T", await self.result())

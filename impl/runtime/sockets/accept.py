@@ -6,7 +6,6 @@ Which error numbers mean what differs between systems, so all of them are retrie
 
 import errno
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import structlog
 import trio
@@ -17,12 +16,11 @@ OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.E
 ACCEPT_RETRY_S = 0.1
 """The delay before retrying accept()."""
 
-AnyStream = TypeVar("AnyStream", bound=trio.abc.Stream)
 
 log = structlog.get_logger()
 
 
-async def accept(
+async def accept[AnyStream: trio.abc.Stream](
     listener: trio.abc.Listener[AnyStream], port: str, make_room: Callable[[], Awaitable[None]] | None = None
 ) -> AnyStream:
     """Return the next connection, and log the first error before it. ``port`` names the listener in the log.

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import structlog
 import trio
@@ -26,8 +26,6 @@ POLL_INTERVAL_S = 2.0
 """Polling interval. Renewal is not urgent, but an operator expects to see the result within seconds."""
 
 log = structlog.get_logger()
-
-Loaded = TypeVar("Loaded")
 
 
 class CertificateFiles(NamedTuple):
@@ -137,7 +135,7 @@ def names_in(certificate: Mapping[str, Any] | None) -> set[str]:
     return {str(name).lower() for kind, name in names if kind == "DNS"}
 
 
-class Certificates(Generic[Loaded]):
+class Certificates[Loaded]:
     """Loads TLS certificate files and reloads them on change. ``current`` holds the last successful ``load`` result."""
 
     def __init__(self, files: CertificateFiles, load: Callable[[CertificateFiles], Loaded]) -> None:

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import ParamSpec, TypeVar
 
 import trio
 
@@ -16,9 +15,6 @@ from telegraft.impl.client.subscriptions import CLUSTER_RESTORED, Link
 from telegraft.impl.runtime.event_loop import Wakeup
 from telegraft.impl.ui.terminal.seen_messages import SeenMessages
 from telegraft.impl.ui.terminal.timeline_window import TimelineWindow
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 PAGE = 100
 """The page size for reading messages, chats and users."""
@@ -286,7 +282,7 @@ class ChatList:
                 finally:
                     self._while_connected.remove(scope)
 
-    async def retry(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
+    async def retry[**P, T](self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
         """Retry a call until a node responds, and return the result. The call may execute more than once."""
         while True:
             try:

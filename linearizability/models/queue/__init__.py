@@ -21,7 +21,7 @@ from linearizability._reasons import sentences
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.limits import Exhausted
-from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcome_suffix
+from linearizability.model import WHOLE, Model, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.models.queue import drains
@@ -40,7 +40,7 @@ DRAIN_IS_NO_STEP = sentences(
 
 
 @built_in
-class Collection(Model[State]):
+class Collection[State: Hashable](Model[State]):
     """The base class of queue and stack models. ``puts`` and ``takes`` name their insert and remove operations."""
 
     puts: str

@@ -23,7 +23,6 @@ from linearizability.model import (
     OUTCOME_UNKNOWN,
     WHOLE,
     Model,
-    State,
     TrustedPartitions,
     outcome_suffix,
     project_by_partition,
@@ -57,7 +56,7 @@ MAX_VALUE_CHARACTERS = 40
 
 
 @built_in
-class _StringStore(Model[State]):
+class _StringStore[State: Hashable](Model[State]):
     """The base class of the models ``kv``, whose state is one key's value, and ``kv-whole``."""
 
     reads_fields = ("key",)

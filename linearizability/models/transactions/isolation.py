@@ -6,7 +6,7 @@ from dataclasses import replace
 from linearizability._reasons import holds, sentences, without_period
 from linearizability.history import Operation, Order
 from linearizability.limits import gc_paused
-from linearizability.model import Model, ModelError, State
+from linearizability.model import Model, ModelError
 from linearizability.models.transactions.dependency_graph.examples import Argument, Finding
 from linearizability.models.transactions.dependency_graph.findings import Analysis, Infer, allowed_argument, analyze
 from linearizability.models.transactions.dependency_graph.inference import Inference, MissingWrite
@@ -36,7 +36,7 @@ NEEDED_ORDER = {PLAIN: Order.NONE, SESSION: Order.PROCESS, STRONG: Order.REAL_TI
 """By form, what a history must show about the order of its transactions."""
 
 
-class IsolationModel(Model[State]):
+class IsolationModel[State: Hashable](Model[State]):
     """A model whose transactions are checked against the isolation level ``level``."""
 
     def __init__(self, level: str = DEFAULT_LEVEL) -> None:

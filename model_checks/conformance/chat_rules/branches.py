@@ -16,11 +16,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from types import CodeType, FunctionType, ModuleType
-from typing import NamedTuple, Self, TypeVar
+from typing import NamedTuple, Self
 
 PROBE = "__branch_probe__"
-
-T = TypeVar("T")
 
 
 class Branch(NamedTuple):
@@ -86,7 +84,7 @@ class BranchCoverage:
                 self._originals[module.__name__, original.co_name].append((function, original))
                 function.__code__ = candidates[0]
 
-    def _probe(self, if_true: int, value: T) -> T:
+    def _probe[T](self, if_true: int, value: T) -> T:
         number = if_true if value else if_true + 1
         if number not in self._taken and self._is_recording:
             self._taken.add(number)

@@ -20,7 +20,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.events import (
@@ -174,8 +174,6 @@ def reconfigure(trial: Trial, voters: tuple[int, ...], learners: tuple[int, ...]
     members = tuple(Member(i) for i in sorted({*voters, *learners}))
     trial.do(Reconfigure(trial.token, trial.core.configuration_index, members, voters))
 
-
-T = TypeVar("T")
 
 SENDS = ("AppendEntries", "SendSnapshot")
 """Actions that only add a message to the network; it may be sent later, or never."""
@@ -365,7 +363,7 @@ class _Run:
         return sent
 
 
-def _with(values: tuple[T, ...], i: Id, value: T) -> tuple[T, ...]:
+def _with[T](values: tuple[T, ...], i: Id, value: T) -> tuple[T, ...]:
     """Return the tuple with the element of server ``i`` replaced."""
     return (*values[: i - 1], value, *values[i:])
 

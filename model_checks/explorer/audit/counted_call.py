@@ -3,12 +3,10 @@
 import sys
 from collections.abc import Callable
 from types import FrameType
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def counted_call(function: Callable[[], T], max_lines: int) -> tuple[T, int]:
+def counted_call[T](function: Callable[[], T], max_lines: int) -> tuple[T, int]:
     """Return a function's result, and how many lines it ran. After ``max_lines``, it runs uncounted at full speed."""
     lines = 0
 

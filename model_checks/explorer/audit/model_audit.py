@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from linearizability.values.named_tuples import exact
 from telegraft.model_checks.explorer.audit.counted_call import counted_call
@@ -52,8 +52,6 @@ NOT_REPEATABLE = "make each choice an action of its own, and keep all that chang
 IN_PLACE = "changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
 RANDOM_INITIAL = "return every initial state"
 MERGED_CLASSES = "give each class a field with its name, or use frozen dataclasses"
-
-T = TypeVar("T")
 
 
 class Examined(NamedTuple):
@@ -199,7 +197,7 @@ class Audit:
         evidence = (f"state: {snapshot(state)}", f"in Python: {differences[0]}", f"if they differed: {differences[1]}")
         return Mistake(f"a set or a comparison in the model treats {pair} as equal; {MERGED_CLASSES}", evidence)
 
-    def _watch(self, function: Callable[[], T]) -> tuple[T, str]:
+    def _watch[T](self, function: Callable[[], T]) -> tuple[T, str]:
         """Return a function's result, and two named tuples that it merged, as in "Ack(to=1) and Nack(to=1)", or ""."""
         pairs = set()
 

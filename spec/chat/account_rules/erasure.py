@@ -5,7 +5,6 @@ A command works in *phases*. Each returns the new state and whether it is finish
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import user_views
@@ -29,10 +28,8 @@ PERIOD_MS = 2**18
 
 TEXT_KINDS = ("text", "reply", "edit")
 
-Item = TypeVar("Item")
 
-
-def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[list[Item], list[Item]]:
+def split_step[Item](items: list[Item], limit: int, units_per_item: int = 1) -> tuple[list[Item], list[Item]]:
     """Split ``items`` into those that fit in ``limit`` units of work and the rest. A limit of 0 means no limit."""
     if not limit:
         return items, []

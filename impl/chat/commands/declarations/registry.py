@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from types import MappingProxyType, UnionType
-from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args
+from typing import Final, Literal, NamedTuple, TypeAlias, get_args
 
 import msgspec
 
@@ -104,14 +104,12 @@ _NAMES_BY_TAG: Final[dict[object, str]] = {
 }
 """The tags in use, beginning with those of the wrappers."""
 
-_Type = TypeVar("_Type", bound=type[msgspec.Struct])
-
 
 def _rules_up_to(since: int) -> tuple[int, ...]:
     return tuple(version for version in RULES_VERSIONS if version <= since)
 
 
-def declare(
+def declare[Type: type[msgspec.Struct]](
     since: int,
     reply: type | UnionType,
     *routes: Route,
@@ -123,12 +121,12 @@ def declare(
     rules: tuple[int, ...] | None = None,
     rules_by_kind: Mapping[str, tuple[int, ...]] = MappingProxyType({}),
     **values: Values,
-) -> Callable[[_Type], _Type]:
+) -> Callable[[Type], Type]:
     """Return a class decorator that adds a command to ``DECLARATIONS``. ``reply`` is a type or a union."""
     kinds = values["kind"].since if "kind" in values else {}
     rules_of_later_kinds = {str(kind): _rules_up_to(version) for kind, version in kinds.items() if version > since}
 
-    def add(kind: _Type) -> _Type:
+    def add(kind: Type) -> Type:
         name = kind.__name__
         fields = kind.__struct_fields__
         tag = kind.__struct_config__.tag
