@@ -1,6 +1,6 @@
 """Entry point of the ``telegraft`` command.
 
-Imports take up to a second, during which Ctrl-C must exit without a traceback, so the slow ones happen inside ``main``.
+Imports take up to a second, during which Ctrl-C must exit without a traceback, so the slow ones are lazy.
 
 The usual command lines of a node, its state-machine process and ``check`` are matched here, because importing typer
 would take much of their startup time. ``telegraft.impl.cli.app`` handles all others, including invalid ones.
@@ -11,6 +11,8 @@ import sys
 from importlib import import_module
 
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard
+lazy from telegraft.impl.cli import app
+lazy from telegraft.impl.cli.node.startup import run_node, run_state_machine, without_garbage_collection
 
 
 @crash_guard()
@@ -23,8 +25,6 @@ def main() -> None:
     try:
         if sys.argv[1:2] == ["check"] and (code := _run_check(sys.argv[2:])) is not None:
             sys.exit(code)
-
-        from telegraft.impl.cli.node.startup import run_node, run_state_machine, without_garbage_collection
 
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":
@@ -42,8 +42,8 @@ def main() -> None:
             ):
                 sys.exit(run_state_machine(data_dir, parent_id=int(parent)))
         with without_garbage_collection():
-            from telegraft.impl.cli import app
-        app.main()
+            run_command = app.main  # imports the commands
+        run_command()
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
 

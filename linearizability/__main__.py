@@ -4,6 +4,8 @@ import gc
 import sys
 from collections.abc import Sequence
 
+lazy from linearizability.command import parser, run
+
 PROGRAM = "python -m linearizability"
 
 
@@ -12,8 +14,6 @@ def main(argv: Sequence[str] | None = None, *, owns_process: bool = False) -> in
     try:
         if owns_process:
             _import_command()
-        from linearizability.command import parser, run
-
         return run(parser.parse(sys.argv[1:] if argv is None else argv, PROGRAM), owns_process=owns_process)
     except Exception as error:  # the command guards itself, but memory may run out while it is imported
         cause = "out of memory" if isinstance(error, MemoryError) else f"{type(error).__name__}: {error}"
@@ -29,8 +29,6 @@ def run_program() -> int:
 def run_subcommand(words: Sequence[str], program: str) -> int | None:
     """Like ``run_program``, for ``telegraft check``. Return None if the command line is left to typer (``cli``)."""
     _import_command()
-    from linearizability.command import parser, run
-
     arguments = parser.parse_plain(words, program)
     return None if arguments is None else run(arguments, owns_process=True)
 
@@ -39,7 +37,7 @@ def _import_command() -> None:
     """Import the command, and exempt its modules from garbage collection: they live as long as the process."""
     gc.disable()
     try:
-        import linearizability.command.parser  # noqa: F401
+        _ = parser.parse
     finally:
         gc.freeze()
         gc.enable()

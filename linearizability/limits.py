@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain
+lazy import resource
 
 from linearizability._reasons import Reason, marked
 
@@ -61,9 +62,7 @@ def process_bytes() -> int | None:
             os.close(statm)
     except OSError, ValueError, AttributeError:
         pass
-    try:
-        import resource
-    except ImportError:
+    if sys.platform == "win32":
         return None
     # The peak: never less than the current size, and equal to it while a search grows.
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

@@ -21,6 +21,7 @@ from typing import Any
 
 import trio
 import typer
+lazy from playwright.sync_api import sync_playwright
 
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.dev.browser.files import run_file_checks
@@ -30,6 +31,7 @@ from telegraft.dev.browser.user import OFFLINE_FLAGS, inspect_layout
 from telegraft.dev.browser.walkthrough import run_scenario
 from telegraft.harness.campaign.console import choose_seeds
 from telegraft.impl.runtime.extras import missing_extra
+lazy from telegraft.dev.browser.session import run_seeds
 
 COMMAND = "python -m telegraft.dev.browser.check"
 
@@ -59,8 +61,6 @@ def check_files(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verd
 
 
 def check_seeds(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
-    from telegraft.dev.browser.session import run_seeds  # imports Playwright
-
     verdicts: Counter[str] = Counter()
     performed: Counter[str] = Counter()
     checked: Counter[str] = Counter()
@@ -87,8 +87,6 @@ def check_seeds(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verd
 
 
 def check_in_browser(options: argparse.Namespace, nodes: Nodes) -> Verdict:
-    from playwright.sync_api import sync_playwright
-
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root, and this browser loads only our pages.
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=OFFLINE_FLAGS)

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import httpx2
 import trio
+lazy from playwright.sync_api import sync_playwright
 
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.dev.browser.nodes import Nodes, run_with_nodes
@@ -69,8 +70,6 @@ def visit(context: Any, nodes: Nodes, url: str, wires: list[Wire]) -> Visit:
 
 
 def measure(nodes: Nodes) -> dict[str, list[Visit]]:
-    from playwright.sync_api import sync_playwright
-
     session, chat_id = prepare_chat(nodes.direct_urls[1])
     wires = nodes.set_distance(LINK)
     visits: dict[str, list[Visit]] = {name: [] for name in TARGETS_S}

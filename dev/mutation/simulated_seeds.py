@@ -10,6 +10,9 @@ import sys
 import msgspec
 
 from telegraft.harness.simulation.code_coverage import BlockId, instrument_imports
+lazy from telegraft.harness.campaign.processes import NoResult
+lazy from telegraft.harness.simulation.campaign.processes import DEFAULT_SANDBOX, run_in_child, warm_up
+lazy from telegraft.harness.simulation.plans.draw import draw_plan
 
 CPU_LIMIT_S = 120
 """For this process alone, in which a mutant may loop as it is imported. Each seed has a limit of its own."""
@@ -27,10 +30,6 @@ def main(budget_s: float, seeds: list[int]) -> None:
     """Run seeds until one fails or would exceed ``budget_s`` of CPU time. The first seed always counts."""
     resource.setrlimit(resource.RLIMIT_CPU, (CPU_LIMIT_S, CPU_LIMIT_S))
     instrument_imports()
-    from telegraft.harness.campaign.processes import NoResult
-    from telegraft.harness.simulation.campaign.processes import DEFAULT_SANDBOX, run_in_child, warm_up
-    from telegraft.harness.simulation.plans.draw import draw_plan
-
     warm_up()
     gc.freeze()
 

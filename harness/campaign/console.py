@@ -31,6 +31,7 @@ from telegraft.impl.runtime.output import (
     without_ci_commands,
 )
 from telegraft.model_checks.cli.common import ERASE_LINE, status_line
+lazy from telegraft.harness.campaign.dask_cluster import run_plans_on_cluster
 
 SEED_LIMIT = 1 << 32
 MAX_SEEDS = 100_000_000
@@ -79,8 +80,6 @@ def choose_runner[P, R](
     if missing := missing_extra("dask", "distributed"):
         message = f"this needs Dask, here and on every worker, but {missing}"
         raise typer.BadParameter(message, param_hint="--scheduler")
-    from telegraft.harness.campaign.dask_cluster import run_plans_on_cluster
-
     return partial(run_plans_on_cluster, address=scheduler, local=partial(local, jobs=1), program=program, **options)
 
 

@@ -8,6 +8,8 @@ from hashlib import blake2b
 from importlib import import_module, metadata
 from pathlib import Path
 
+lazy from telegraft.harness.systems.service.workload_file import python_files
+
 LIBRARIES = ("trio", "httpx2", "pydantic", "msgspec", "wsproto", "prometheus-client", "argon2-cffi")
 """The libraries that affect what is sent, or when."""
 
@@ -28,8 +30,6 @@ def versions(program: str) -> dict[str, str]:
 
     files = [Path(program)]
     if program.endswith(".toml"):
-        from telegraft.harness.systems.service.workload_file import python_files  # simulations do not need the adapters
-
         files += python_files(Path(program))
     digests = {}
     for file in files:

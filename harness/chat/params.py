@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
+from typing import Any, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
@@ -22,9 +22,8 @@ from telegraft.harness.params.base import (
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
-
-if TYPE_CHECKING:
-    from telegraft.harness.workloads.workload import Workload
+lazy from telegraft.harness.workloads.built_in_workloads import MIXES
+lazy from telegraft.harness.workloads.workload import Workload
 
 MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a run has enough faults on the leader to require a leader change. Other systems need one in
@@ -130,8 +129,6 @@ class PluginParams(NodeParams):
         return self._subject(checker=checker, operations=("get", "put", "cas"), user_file=self.state_machine)
 
     def workload(self) -> Workload:
-        from telegraft.harness.workloads.built_in_workloads import MIXES
-
         return MIXES[self.model]
 
     def with_local_code(self, file: str, finder: OptionFinder) -> Self:

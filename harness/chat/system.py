@@ -43,6 +43,7 @@ from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.node.service import Consistency, NodeStatus
 from telegraft.impl.storage.initialization import STATE_FILE
 from telegraft.model_checks.mutants.demo_bug_names import AFTER_SNAPSHOTS
+lazy from telegraft.impl.cli.certificates import Authority
 
 STATUS_TIMEOUT_S = 0.5
 ATTEMPT_TIMEOUT_S = 1.0
@@ -177,8 +178,6 @@ class Chat(System):
         """Issue the node's certificate and return its TLS config keys.
 
         A certificate names no port, so it is valid behind the proxies and after a restart on other ports."""
-        from telegraft.impl.cli.certificates import Authority  # cryptography is slow to import
-
         authority = Authority(folder, self.settings.cluster)
         if not authority.file_of(node_id).exists():
             authority.certify(node_id, [])

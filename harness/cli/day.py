@@ -9,6 +9,7 @@ from telegraft.harness.cli.options import NoReport, Out, Seed, choose_seed
 from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.ci_options import Junit, Markdown
+lazy from telegraft.harness.chat.day.params import DayParams
 
 
 def day_command(
@@ -33,8 +34,6 @@ def day_command(
     Examples:
         telegraft harness day --duration-scale 0.1 --junit junit.xml
     """
-    from telegraft.harness.chat.day.params import DayParams
-
     params = DayParams(seed=choose_seed(seed), duration_scale=duration_scale)
     status = execute_run(
         params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown, suite="day"

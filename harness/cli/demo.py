@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+lazy import trio
 
 from telegraft.harness.cli.execution import execute_run
 from telegraft.harness.cli.options import Bug, Duration, NoReport, Out, Seed, Trace, choose_seed, validate_bug
@@ -13,6 +14,8 @@ from telegraft.harness.params.base import MAX_NODES
 from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED
+lazy from telegraft.harness.chat.demo.guest_chat import restart_for_guests
+lazy from telegraft.harness.chat.params import ChatParams
 
 Nodes = Annotated[int, typer.Option("--nodes", min=1, max=MAX_NODES, help="Number of nodes.")]
 
@@ -36,8 +39,6 @@ def demo_command(
         telegraft demo
         telegraft demo --bug stale-read --seed 1
     """
-    from telegraft.harness.chat.params import ChatParams
-
     params = ChatParams.of_demo(
         seed=choose_seed(seed), bug=validate_bug(bug), duration_s=duration, nodes=nodes, trace=trace
     )
@@ -49,9 +50,5 @@ def demo_command(
 
 def _restart_for_guests(nodes: Path) -> None:
     """Restart the demo's nodes so that people can try the chat, until the time limit or Ctrl-C."""
-    import trio
-
-    from telegraft.harness.chat.demo.guest_chat import restart_for_guests
-
     with suppress(KeyboardInterrupt):  # also in a group, where trio puts it if a nursery was open
         trio.run(restart_for_guests, nodes, typer.echo)

@@ -4,20 +4,27 @@ import sys
 import time
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TextIO, cast
+from typing import TextIO, cast
 
 import msgspec
 import typer
+lazy import trio
+lazy from rich.console import Console
 
 from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from telegraft.harness.params.base import Params
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, without_ci_commands
 from telegraft.model_checks.ci_options import check_name
-
-if TYPE_CHECKING:
-    from telegraft.harness.faults.schedule import Schedule
-    from telegraft.harness.verdict.result import Result
+lazy from linearizability.shared_output.streams import OutputLost, writing_to
+lazy from telegraft.harness.faults.schedule import Schedule
+lazy from telegraft.harness.one_run import run, run_class
+lazy from telegraft.harness.report.summary import details_text, headline_text, show
+lazy from telegraft.harness.run.display import LiveDisplay, PlainLines
+lazy from telegraft.harness.run.run_setup import enter_network
+lazy from telegraft.harness.systems.registry import SystemUnusable
+lazy from telegraft.harness.verdict.remarks import Command
+lazy from telegraft.harness.verdict.result import Result
 
 
 def execute_run(
@@ -34,17 +41,6 @@ def execute_run(
     replayed: Result | None = None,
 ) -> int:
     """Execute a run, print the verdict, and return the exit code. The CI reports are named after ``suite``."""
-    import trio
-    from rich.console import Console
-
-    from linearizability.shared_output.streams import OutputLost, writing_to
-    from telegraft.harness.one_run import run, run_class
-    from telegraft.harness.report.summary import details_text, headline_text, show
-    from telegraft.harness.run.display import LiveDisplay, PlainLines
-    from telegraft.harness.run.run_setup import enter_network
-    from telegraft.harness.systems.registry import SystemUnusable
-    from telegraft.harness.verdict.remarks import Command
-
     started = time.monotonic()
     options = {option for parameter in context.command.params for option in parameter.opts}
     command = Command(options, has_schedule=params.schedule is not None)

@@ -3,6 +3,7 @@
 import shlex
 from pathlib import Path
 from typing import Annotated
+lazy from importlib.resources import files
 
 import typer
 
@@ -19,8 +20,6 @@ def new_system_command(
         telegraft harness new-system app.toml
         telegraft harness new-system my_service.py
     """
-    from importlib.resources import files
-
     if path.suffix == ".toml":
         template = "template.toml"
         task = f"Enter your commands and requests in {path}, then test the file"

@@ -1,7 +1,7 @@
 """``telegraft harness replay``: repeats a saved run, real or simulated."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -9,9 +9,18 @@ from telegraft.harness.cli.execution import execute_run
 from telegraft.harness.cli.options import Code, NoReport, Out
 from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
-
-if TYPE_CHECKING:
-    from telegraft.harness.verdict.result import Result
+lazy from telegraft.harness.run.run_setup import with_local_code
+lazy from telegraft.harness.saved_runs.run_folder import (
+    NotARunFolder,
+    is_simulated,
+    load_params,
+    load_schedule,
+    single_run,
+)
+lazy from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
+lazy from telegraft.harness.saved_runs.user_code import CodeFinder
+lazy from telegraft.harness.simulation.campaign.execution import repeat
+lazy from telegraft.harness.verdict.result import Result
 
 
 def replay_command(
@@ -28,21 +37,8 @@ def replay_command(
         telegraft harness replay runs/latest
         telegraft harness replay downloads/failed-run --code ../my-project
     """
-    from telegraft.harness.saved_runs.run_folder import (
-        NotARunFolder,
-        is_simulated,
-        load_params,
-        load_schedule,
-        single_run,
-    )
-
     if is_simulated(run_dir):
-        from telegraft.harness.simulation.campaign.execution import repeat
-
         raise typer.Exit(repeat(run_dir, code=code, out=out, json=json, report=not no_report))
-    from telegraft.harness.run.run_setup import with_local_code
-    from telegraft.harness.saved_runs.user_code import CodeFinder
-
     try:
         params = load_params(single_run(run_dir))
         schedule = load_schedule(single_run(run_dir), params)
@@ -57,8 +53,6 @@ def replay_command(
 
 def recorded_result(run_dir: Path) -> Result | None:
     """Return the result of a saved run, or None. A run that was killed has none, and can still be replayed."""
-    from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
-
     try:
         return read_verdict(run_dir)
     except ReportError:

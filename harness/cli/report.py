@@ -9,6 +9,11 @@ import typer
 
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import print_error
+lazy from telegraft.harness.campaign.real import report as campaign_report
+lazy from telegraft.harness.report.page import write_report
+lazy from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+lazy from telegraft.harness.saved_runs.saved_verdict import ReportError
+lazy from telegraft.harness.simulation.campaign import report
 
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
@@ -19,18 +24,10 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     Examples:
         telegraft harness report runs/latest
     """
-    from telegraft.harness.report.page import write_report
-    from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
-    from telegraft.harness.saved_runs.saved_verdict import ReportError
-
     try:
         if is_simulated(run_dir):
-            from telegraft.harness.simulation.campaign import report
-
             path = report.write_report(run_dir)
         elif os.path.isfile(run_dir / CAMPAIGN_FILE):
-            from telegraft.harness.campaign.real import report as campaign_report
-
             path = campaign_report.write_report(run_dir)
         else:
             path = write_report(run_dir)

@@ -51,6 +51,15 @@ from telegraft.impl.cli.help import PlainCommand
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.ci_options import Junit, Markdown, check_name
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
+lazy from telegraft.harness.campaign.console import choose_seeds
+lazy from telegraft.harness.campaign.real.campaign import Campaign
+lazy from telegraft.harness.campaign.real.execution import execute_campaign
+lazy from telegraft.harness.campaign.real.searches import searches_of
+lazy from telegraft.harness.campaign.real.shapes import campaign_params
+lazy from telegraft.harness.campaign.real.survey import Survey
+lazy from telegraft.harness.chat.options import check_workload
+lazy from telegraft.harness.run.run_setup import check_shape, with_schedule_file, with_system
+lazy from telegraft.harness.systems.registry import describe_systems
 
 DRAWN = "or drawn in a campaign"
 RunNodes = Annotated[
@@ -231,11 +240,7 @@ def run_command(
         telegraft harness run --system my_service.py --faults none --duration 5
         telegraft harness run --faults kill,partition --duration 60
     """
-    from telegraft.harness.run.run_setup import check_shape, with_schedule_file, with_system
-
     if list_systems:
-        from telegraft.harness.systems.registry import describe_systems
-
         typer.echo(describe_systems())
         return
 
@@ -246,8 +251,6 @@ def run_command(
     if not is_campaign and (jobs or scheduler is not None or keep_going or no_shrink):
         raise typer.BadParameter("--jobs, --scheduler, --keep-going and --no-shrink require --seeds or --minutes")
     if not system or state_machine or sessions or secured or bug:  # a run of another system imports nothing of the chat
-        from telegraft.harness.chat.options import check_workload
-
         check_workload(
             model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
         )
@@ -309,13 +312,6 @@ def run_command(
         raise typer.Exit(
             execute_run(params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown)
         )
-
-    from telegraft.harness.campaign.console import choose_seeds
-    from telegraft.harness.campaign.real.campaign import Campaign
-    from telegraft.harness.campaign.real.execution import execute_campaign
-    from telegraft.harness.campaign.real.searches import searches_of
-    from telegraft.harness.campaign.real.shapes import campaign_params
-    from telegraft.harness.campaign.real.survey import Survey
 
     def params_of(search: Params, seed: int, is_plain: bool) -> Params:
         return campaign_params(search, schedule, seed, draws_shape=not (fixed_shape or is_plain), given=given_load)

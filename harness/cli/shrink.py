@@ -9,6 +9,10 @@ import typer
 from telegraft.harness.cli.options import REAL_SHRINK_S, SHRINK_S, Code, Jobs, NoReport, Out
 from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.campaign.real.execution import execute_campaign, recorded_campaign
+lazy from telegraft.harness.saved_runs.run_folder import single_run
+lazy from telegraft.harness.saved_runs.user_code import CodeFinder
+lazy from telegraft.harness.simulation.campaign.execution import repeat
 
 
 def shrink_command(
@@ -34,17 +38,10 @@ def shrink_command(
     Examples:
         telegraft harness shrink runs/latest --deadline 600
     """
-    from telegraft.harness.saved_runs.run_folder import single_run
-
     if os.path.isfile(single_run(run_dir) / "params.json"):
-        from telegraft.harness.campaign.real.execution import execute_campaign, recorded_campaign
-        from telegraft.harness.saved_runs.user_code import CodeFinder
-
         finder = CodeFinder(single_run(run_dir), code, out)
         campaign = recorded_campaign(single_run(run_dir), finder, deadline_s or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
-    from telegraft.harness.simulation.campaign.execution import repeat
-
     raise typer.Exit(
         repeat(run_dir, code=code, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
     )

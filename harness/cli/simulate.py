@@ -23,6 +23,19 @@ from telegraft.harness.params.defaults import RUNS
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.ci_options import Junit, Markdown, check_name
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
+lazy from telegraft.harness.campaign.console import choose_seeds
+lazy from telegraft.harness.simulation.campaign.campaign import Campaign
+lazy from telegraft.harness.simulation.campaign.execution import (
+    DEFAULT_BUDGET_S,
+    DEFAULT_SEEDS,
+    DEFAULT_SERVICE_SEEDS,
+    simulate,
+)
+lazy from telegraft.harness.simulation.campaign.processes import FORK_SERVER, SERVICE_FORK_SERVER
+lazy from telegraft.harness.simulation.chat.plugin_clients import program_problem
+lazy from telegraft.harness.simulation.plans.draw import THEMES
+lazy from telegraft.harness.simulation.service.loading import split_reference
+lazy from telegraft.model_checks.mutants.node import BUGS
 
 
 def simulate_command(
@@ -69,8 +82,6 @@ def simulate_command(
         telegraft harness simulate --minutes 30 --keep-going
         telegraft harness simulate --service my_simulation.py
     """
-    from telegraft.harness.simulation.campaign.processes import FORK_SERVER, SERVICE_FORK_SERVER
-
     if service is not None and (state_machine or guided or bug):
         raise typer.BadParameter("it excludes --state-machine, --guided and --bug", param_hint="--service")
     if theme and (service is not None or state_machine):
@@ -78,18 +89,6 @@ def simulate_command(
     service = "" if service is None else _absolute_service(service)
     if scheduler is None:
         (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
-    from telegraft.harness.campaign.console import choose_seeds
-    from telegraft.harness.simulation.campaign.campaign import Campaign
-    from telegraft.harness.simulation.campaign.execution import (
-        DEFAULT_BUDGET_S,
-        DEFAULT_SEEDS,
-        DEFAULT_SERVICE_SEEDS,
-        simulate,
-    )
-    from telegraft.harness.simulation.chat.plugin_clients import program_problem
-    from telegraft.harness.simulation.plans.draw import THEMES
-    from telegraft.model_checks.mutants.node import BUGS
-
     if theme and theme not in THEMES:
         raise typer.BadParameter(f"unknown theme {theme!r}; expected one of {', '.join(THEMES)}", param_hint="--theme")
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
@@ -123,8 +122,6 @@ def simulate_command(
 
 def _absolute_service(service: str) -> str:
     """Return a reference to a service that holds in any working directory. Raises ``BadParameter``."""
-    from telegraft.harness.simulation.service.loading import split_reference
-
     file, name = split_reference(service)
     if not Path(file).is_file():
         raise typer.BadParameter(f"{file or service!r} is not a file", param_hint="--service")

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, Self, TypeAlias
+from typing import Literal, Self, TypeAlias
 
 import trio
 
@@ -48,9 +48,7 @@ from telegraft.impl.runtime.processes.supervisor import (
     terminate,
     wait_for_exit,
 )
-
-if TYPE_CHECKING:
-    from telegraft.harness.cluster.machines.machine import Machine
+lazy from telegraft.harness.cluster.machines.machine import Machine
 
 HOST = "127.0.0.1"
 

@@ -13,7 +13,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Protocol, Self
+from typing import Annotated, Any, ClassVar, Literal, Protocol, Self
 
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
@@ -33,9 +33,7 @@ from telegraft.harness.faults.schedule_slots import fault_room_s
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.params.shape import Shape, ShapeRanges, format_parts
 from telegraft.impl.cli.portable_paths import portable, working_directory
-
-if TYPE_CHECKING:
-    from telegraft.harness.cluster.tracer.messages import CrashState
+lazy from telegraft.harness.cluster.tracer.messages import CrashState
 
 KINDS = {
     "run": "telegraft.harness.chat.params:ChatParams",

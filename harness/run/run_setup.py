@@ -12,6 +12,7 @@ from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.workloads.words import words_of
+lazy from telegraft.harness.cluster.machines.private_network import describe_obstacle, leave_host_network
 
 BURSTS = (1, 1, 4, 10)
 
@@ -103,8 +104,6 @@ def enter_network(params: Params) -> None:
     """
     if not load(params.system_name).own_network:
         return
-    from telegraft.harness.cluster.machines.private_network import describe_obstacle, leave_host_network
-
     if obstacle := describe_obstacle():
         raise SystemUnusable(obstacle)
     try:

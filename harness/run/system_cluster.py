@@ -20,6 +20,7 @@ from telegraft.harness.run.shared_proxies import SharedProxies
 from telegraft.harness.systems.service.adapter import scratch_patterns, tier_sizes
 from telegraft.harness.systems.system import Site, System
 from telegraft.harness.workloads.adapter_error import call_method, describe_method, wrong_result
+lazy from telegraft.harness.run.own_network import OwnNetwork  # only Linux has what it imports
 
 
 class SystemCluster(SupervisedCluster[SupervisedNode]):
@@ -75,8 +76,6 @@ async def prepare(
     network = None
     links: Links
     if system.own_network:
-        from telegraft.harness.run.own_network import OwnNetwork  # only Linux has what it imports
-
         network = OwnNetwork(system, home, resources or ExitStack())
         links = await network.open(sites, topology)
     elif dedicated_proxies:

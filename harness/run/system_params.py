@@ -49,6 +49,8 @@ from telegraft.harness.workloads.words import words_of
 from telegraft.harness.workloads.workload import Workload
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import print_warning
+lazy from telegraft.harness.systems.inherited_variables import describe_change, record_variables
+lazy from telegraft.harness.systems.service.adapter import file_warnings, tier_sizes
 
 SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
 """The default fault families with ``--system``: those that work with any program."""
@@ -194,11 +196,8 @@ class SystemParams(Params):
         for fault in self.adapter_faults:
             if fault.name in self.actions and not _has_action(load(params.adapter), fault):
                 raise SystemUnusable(f"the run's action {fault.name} is gone from {params.adapter}, or has other keys")
-        if self.variables:
-            from telegraft.harness.systems.inherited_variables import describe_change
-
-            if change := describe_change(load(params.adapter), self.variables):
-                raise SystemUnusable(change)
+        if self.variables and (change := describe_change(load(params.adapter), self.variables)):
+            raise SystemUnusable(change)
         if not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
             return params
 
@@ -240,9 +239,6 @@ def params_for(
         if not path.is_file():
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
-
-    from telegraft.harness.systems.inherited_variables import record_variables
-    from telegraft.harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
 
     adapter = load(system)
     for warning in file_warnings(adapter):
@@ -291,8 +287,6 @@ def _has_action(adapter: type[System], action: AdapterFault) -> bool:
 
 
 def _tiers(system: str) -> dict[str, int]:
-    from telegraft.harness.systems.service.adapter import tier_sizes
-
     return tier_sizes(load(system)) if system.endswith(".toml") else {}
 
 

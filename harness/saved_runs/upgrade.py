@@ -21,7 +21,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -49,10 +49,8 @@ from telegraft.harness.verdict.violations import (
     ranked,
 )
 from telegraft.harness.verdict.warnings import OtherWarning
-
-if TYPE_CHECKING:
-    from linearizability.history import Operation
-    from linearizability.report.history_view import HistoryView
+lazy from linearizability.history import Operation
+lazy from linearizability.report.history_view import HistoryView
 
 _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z]|#\d)""")
 _LOG_INTRODUCTION = re.compile(r"(; [^;:]*)?:$")

@@ -18,6 +18,7 @@ import msgspec
 
 from linearizability.python_file import run_file
 from telegraft.impl.cli.portable_paths import portable
+lazy from telegraft.harness.saved_runs import upgrade
 
 FOLDER = "adapters"
 
@@ -109,8 +110,6 @@ def read_wrapper(file: Path) -> Wrapper | None:
     content = file.read_bytes()
     if file.parent.name != _digest(content):
         return None
-
-    from telegraft.harness.saved_runs import upgrade  # most files are no wrappers, and need not wait for this import
 
     wrapper = msgspec.convert(upgrade.wrapper_file(file.stem, content.decode()), Wrapper)
     wrapper = wrapper.with_paths(lambda path: os.path.normpath(file.resolve().parent / path))

@@ -18,6 +18,9 @@ from telegraft.harness.systems import attributes
 from telegraft.harness.systems.adapter_calls import describe_error
 from telegraft.harness.systems.system import System
 from telegraft.harness.workloads.adapter_error import MODULE, AdapterError, call_method, is_interruption
+lazy from telegraft.harness.cluster.machines.private_network import describe_obstacle
+lazy from telegraft.harness.systems.service.adapter import adapter_for
+lazy from telegraft.impl.runtime.config import ConfigError
 
 GROUP = "telegraft.systems"
 
@@ -97,8 +100,6 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
         instance = adapter(model, chosen)
         problem = attributes.describe_wrong_attribute(instance, attributes.OF_INSTANCE) or call_method(instance.missing)
     if not problem and adapter.own_network:
-        from telegraft.harness.cluster.machines.private_network import describe_obstacle
-
         problem = describe_obstacle()
     if problem:
         raise SystemUnusable(str(problem))
@@ -106,9 +107,6 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
 
 
 def _from_description(path: Path) -> type[System]:
-    from telegraft.harness.systems.service.adapter import adapter_for
-    from telegraft.impl.runtime.config import ConfigError
-
     try:
         return adapter_for(path)
     except ConfigError as error:

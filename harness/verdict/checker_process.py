@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
+from typing import Any, Literal, Protocol, runtime_checkable
 
 import msgspec
 import trio
@@ -24,9 +24,18 @@ from linearizability.shared_output.streams import displayed
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
 from telegraft.harness.message import Message, as_message
 from telegraft.impl.runtime.processes.supervisor import TimeLimit
-
-if TYPE_CHECKING:
-    from linearizability import History, Model, Operation
+lazy from linearizability import History, Model, Operation, Verdict, check, models
+lazy from linearizability.formats import jsonl
+lazy from linearizability.limits import Exhausted, Limits
+lazy from linearizability.model import INITIAL, initial_operations
+lazy from linearizability.models import LOAD_MODEL
+lazy from linearizability.models.keyed import Keyed, RejectedWithoutKey
+lazy from linearizability.recording_mistakes.other_readings import IgnoredReplies
+lazy from linearizability.report.headline import faults_at, further_examples
+lazy from linearizability.report.history_view import HistoryView
+lazy from linearizability.report.violation_counts import count_by_class, examples_by_class
+lazy from telegraft.harness.workloads.load_workload import LoadCalls
+lazy from telegraft.harness.workloads.workload import Request
 
 GRACE_S = 30.0
 """Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
@@ -161,14 +170,7 @@ def load_model(
 ) -> tuple[Model[Any], list[Operation]]:
     """Return the model, and the operations that establish its initial value before ``operations``. Raises
     ``ModelError`` or ``ValueError``."""
-    from linearizability import models
-    from linearizability.model import initial_operations
-    from linearizability.models import LOAD_MODEL
-    from linearizability.models.keyed import Keyed
-
     if name == LOAD_MODEL:
-        from telegraft.harness.workloads.load_workload import LoadCalls
-
         return LoadCalls(), []
     if unknown := options.keys() - CHECK_OPTIONS:
         raise ValueError(f"unknown check option {min(unknown)!r}; expected any of {', '.join(CHECK_OPTIONS)}")
@@ -181,12 +183,6 @@ def check_history(
     history: Path, deadline_s: float, model: str, partition_by: str = "", options: Mapping[str, str] | None = None
 ) -> HistoryCheck:
     """Check the history file against ``model``, in the calling process."""
-    from linearizability import Verdict, check
-    from linearizability.formats import jsonl
-    from linearizability.model import INITIAL
-    from linearizability.recording_mistakes.other_readings import IgnoredReplies
-    from linearizability.report.headline import further_examples
-
     try:
         recorded = jsonl.read(history)
         specification, beginning = load_model(model, partition_by, options or {}, recorded.operations)
@@ -222,10 +218,6 @@ def check_history(
         examples=list(map(_example_record, further_examples(result))),
     )
     if result.verdict is Verdict.INVALID:
-        from linearizability.report.headline import faults_at
-        from linearizability.report.history_view import HistoryView
-        from linearizability.report.violation_counts import count_by_class
-
         history_check.violations = dict(result.anomalies) or count_by_class(
             specification, operations, result, COUNT_DEADLINE_S
         )
@@ -258,9 +250,6 @@ def _counted_examples(
     model: Model[Any], operations: Sequence[Operation], classes: Sequence[str]
 ) -> list[AnomalyExample]:
     """Return an example of each of these classes, or none if that takes longer than their count may."""
-    from linearizability.limits import Exhausted, Limits
-    from linearizability.report.violation_counts import examples_by_class
-
     if not classes:
         return []
     limited = Limits(time.monotonic, COUNT_DEADLINE_S).interruptible(operations)
@@ -307,8 +296,6 @@ def _ignored_replies(error: HistoryError) -> HistoryCheck:
 
 
 def _unreadable(error: HistoryError) -> HistoryCheck:
-    from linearizability.models.keyed import RejectedWithoutKey
-
     if isinstance(error, RejectedWithoutKey):  # its advice is about an option that a run does not have
         error = error.without_option
     opening = "the history cannot be read: "
@@ -322,8 +309,6 @@ def _shared_key(recorded: History, core: Sequence[Operation], labels: Mapping[in
     """Return the key of all recorded operations in ``core``, or "". A transaction, which has a label, has none."""
     if not core or labels:
         return ""
-    from telegraft.harness.workloads.workload import Request
-
     # The model has rewritten the operations of the core, and may have removed their keys.
     indices = {operation.index for operation in core}
     calls = [call for call in chain(recorded.operations, recorded.failed) if call.index in indices]

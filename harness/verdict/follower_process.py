@@ -20,6 +20,7 @@ import trio
 
 from linearizability.history import CheckError
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history, load_model, run_checker
+lazy from linearizability.online.follow import StopReason, can_follow, follow
 
 POLL_S = 0.5
 """Each look at the history costs CPU time that the nodes could use, and a run gains little from a quicker one."""
@@ -39,8 +40,6 @@ def follow_history(
     history: Path, deadline_s: float, name: str, partition_by: str, options: Mapping[str, str]
 ) -> HistoryCheck:
     """Follow the history in the calling process, which ends with its parent."""
-    from linearizability.online.follow import StopReason, can_follow, follow
-
     parent = os.getppid()
 
     def sleep(_: float) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 from telegraft.harness.params.shape import ShapeRanges
 from telegraft.harness.workloads.workload import CONTROL, BuiltInWorkload, Client, Request
+lazy from linearizability.models.bank.balances import parse_balances
 
 BANK_TOTAL = "bank-total"
 
@@ -92,8 +93,6 @@ def _transfer(client: Client, source: Any, amount: int) -> Request:
 
 
 def _remember(client: Client, reply: Any) -> None:
-    from linearizability.models.bank.balances import parse_balances  # commands start without the checker
-
     found = {account: int(balance or 0) for account, balance in parse_balances(reply).items()}
     accounts = list(client.pool.seen)
     if not accounts and len(found) > 1:

@@ -5,14 +5,12 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS
 from telegraft.harness.params.shape import KeyPool, Shape, ShapeRanges
-
-if TYPE_CHECKING:
-    from linearizability.model import Model
+lazy from linearizability.model import Model
 
 VALUES_PER_CLIENT = 10_000_000
 """Size of each client's range of unique values, enough for more than an hour."""

@@ -7,10 +7,11 @@ retry.
 import functools
 import json
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
+lazy from pydantic_core.core_schema import ModelField
 
 from telegraft.impl.api import schemas as bodies
 from telegraft.impl.api.endpoints.accounts import AccountEndpoints
@@ -32,9 +33,6 @@ from telegraft.impl.api.endpoints.webhooks import WebhookEndpoints
 from telegraft.impl.api.routing import Operation, operations_of
 from telegraft.impl.http import header_formats
 from telegraft.impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
-
-if TYPE_CHECKING:
-    from pydantic_core.core_schema import ModelField
 
 PATH = "/v1/openapi.json"
 

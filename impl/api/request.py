@@ -1,7 +1,6 @@
 """A request as the parameters of an operation read it (``telegraft.impl.api.parameters``)."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -12,11 +11,9 @@ from telegraft.impl.api.quotas import quota_key
 from telegraft.impl.api.schemas import parse_id
 from telegraft.impl.http.etags import IF_MATCH, IF_NONE_MATCH
 from telegraft.impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
-
-if TYPE_CHECKING:
-    from telegraft.impl.api.auth.sessions import Caller
-    from telegraft.impl.http.application import Channel
-    from telegraft.impl.http.parser import Head
+lazy from telegraft.impl.api.auth.sessions import Caller
+lazy from telegraft.impl.http.application import Channel
+lazy from telegraft.impl.http.parser import Head
 
 _USER = USER_HEADER.lower().encode("ascii")
 _REQUEST_ID = REQUEST_ID_HEADER.lower().encode("ascii")
@@ -55,10 +52,10 @@ class HeaderSummary:
 class Request(msgspec.Struct, gc=False):
     """An authenticated request for an operation."""
 
-    head: Head
-    channel: Channel
+    head: "Head"
+    channel: "Channel"
     summary: HeaderSummary
-    caller: Caller | None  # of its token
+    caller: "Caller | None"  # of its token
     tail: str  # the open end of the decoded path, or else its last segment
     query: Mapping[str, str]
     proxies: frozenset[str]  # whose ``X-Forwarded-For`` is trusted

@@ -11,11 +11,12 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import trio
 from pydantic import BaseModel, ValidationError
+lazy from pydantic_core import ErrorDetails
 
 from telegraft.impl.api.schemas import ID_PATTERN, TXN_PATTERN, NewMessages
 from telegraft.impl.api.schemas.flat_decoders import flat_decoder
@@ -23,9 +24,6 @@ from telegraft.impl.http import limits, problems
 from telegraft.impl.http.application import Channel
 from telegraft.impl.http.parser import Head
 from telegraft.impl.http.problems import Problem, invalid
-
-if TYPE_CHECKING:
-    from pydantic_core import ErrorDetails
 
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _encode_json = msgspec.json.Encoder().encode

@@ -13,17 +13,15 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
+lazy from markdown_it import MarkdownIt
+lazy from markdown_it.rules_block import StateBlock
+lazy from markdown_it.rules_inline import StateInline, backtick
+lazy from markdown_it.token import Token
 
 from telegraft.impl.chat import emphasis
-
-if TYPE_CHECKING:
-    from markdown_it import MarkdownIt
-    from markdown_it.rules_block import StateBlock
-    from markdown_it.rules_inline import StateInline
-    from markdown_it.token import Token
 
 MAX_STEPS: Final = 4000
 """The parser's steps for one text. A step reads a block, a run of plain text or a punctuation mark in 5 to 10 us."""
@@ -119,8 +117,6 @@ def steps_for_size(text: str) -> int:
 
 @cache
 def _parser(block_rules: frozenset[str]) -> MarkdownIt:
-    from markdown_it import MarkdownIt  # takes 0.1 s, which would delay every start
-
     class Parser(MarkdownIt):
         def validateLink(self, url: str) -> bool:
             return SAFE_URL.match(url) is not None
@@ -182,8 +178,6 @@ def _code_span(state: StateInline, silent: bool) -> bool:
     """CommonMark's rule for inline code, except that line breaks stay."""
     if state.src[state.pos] != "`":
         return False
-    from markdown_it.rules_inline import backtick
-
     start = state.pos
     backtick(state, silent)
     code = state.src[start : state.pos].strip("`")
@@ -326,8 +320,6 @@ def _flattened(tokens: Sequence[Token]) -> Iterator[Token]:
 
 def _with_emphasis(tokens: Sequence[Token]) -> Iterator[Token]:
     """Yield a paragraph's tokens, with opening and closing tags in place of the runs that mark emphasis."""
-    from markdown_it.token import Token
-
     replacements: dict[emphasis.Run | None, list[Token]] = {}
     for runs in _runs_by_element(tokens):
         for opener, closer in emphasis.pairs(runs, EMPHASIS):

@@ -24,7 +24,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from sqlite_utils import Database
 
@@ -63,10 +63,7 @@ from telegraft.impl.chat.store.snapshots import (
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
 from telegraft.impl.storage.spans import Position
-
-if TYPE_CHECKING:
-    from telegraft.impl.plugin.process import PluginProcess  # few nodes have one
-
+lazy from telegraft.impl.plugin.process import PluginProcess
 
 # --- replacing the database -------------------------------------------------------------------------------------
 

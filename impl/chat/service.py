@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
 
 import msgspec
 import trio
@@ -10,9 +10,7 @@ import trio
 from telegraft.impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown, detached
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.search_index import SearchQuery  # clients have no use for a database
+lazy from telegraft.impl.chat.search_index import SearchQuery
 
 
 class ChatService(Protocol):

@@ -20,6 +20,8 @@ from telegraft.impl.cli.node.startup import run_node, run_state_machine
 from telegraft.impl.cli.options import ConfigOption
 from telegraft.impl.cli.pipes import drain
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
+lazy from telegraft.impl.cli import manual as manual_command
+lazy from telegraft.impl.cli.node import validate as validate_command
 
 COMMANDS_GROUP = "telegraft.commands"
 
@@ -106,9 +108,7 @@ def validate(
     Examples:
         telegraft validate --config node.toml
     """
-    from telegraft.impl.cli.node import validate as command
-
-    raise typer.Exit(command.main(config, join=join))
+    raise typer.Exit(validate_command.main(config, join=join))
 
 
 @app.command()
@@ -145,9 +145,7 @@ def manual(
         telegraft manual fsync
         telegraft manual examples/kv.py --path
     """
-    from telegraft.impl.cli import manual as command
-
-    raise typer.Exit(command.main(page, show_path=path))
+    raise typer.Exit(manual_command.main(page, show_path=path))
 
 
 app.add_typer(commands.app)

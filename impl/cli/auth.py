@@ -8,7 +8,9 @@ import shlex
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from typing import Annotated, ClassVar
+lazy from getpass import getpass
+lazy from urllib.parse import quote
 
 import typer
 
@@ -18,10 +20,15 @@ from telegraft.impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
 from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S
 from telegraft.impl.runtime.output import EXIT_FAILED, print_error
 from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
+lazy from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+lazy from telegraft.impl.cli.cluster.health import access_warnings
+lazy from telegraft.impl.client.credentials import session_of
+lazy from telegraft.impl.client.errors import Unsendable
+lazy from telegraft.impl.client.join_links import secret_of
+lazy from telegraft.impl.client.operator import NodeApi, OperatorError
 lazy from telegraft.impl.runtime.config import decode_text
-
-if TYPE_CHECKING:
-    from telegraft.impl.client.operator import NodeApi
+lazy from telegraft.impl.storage.disk import file_exists
+lazy from telegraft.impl.storage.identity import IDENTITY_FILE
 
 
 class _Commands(PlainGroup):
@@ -100,9 +107,6 @@ def _read_secret(file: Path, param_hint: str) -> str:
 
 def _parse_join_link(link: str) -> tuple[str, str]:
     """Return the node's URL, which is empty for a bare secret, and the secret."""
-    from telegraft.impl.client.errors import Unsendable
-    from telegraft.impl.client.join_links import secret_of
-
     url, _, _ = link.strip().rpartition(JOIN_FRAGMENT)
     try:
         return url, secret_of(link)
@@ -189,8 +193,6 @@ def revoke_join_link(
 
 
 async def _warn_of_open_registration(api: NodeApi) -> None:
-    from telegraft.impl.cli.cluster.health import access_warnings
-
     for warning in await access_warnings(api):
         _confirm(warning)
 
@@ -344,8 +346,6 @@ def log_out(cluster: ClusterOption = None) -> None:
     Examples:
         telegraft auth log-out
     """
-    from telegraft.impl.client.credentials import session_of
-
     try:
         session_id = session_of(token())
     except ValueError as error:
@@ -501,10 +501,6 @@ def new_claim(
     Examples:
         telegraft auth new-claim node-1/data
     """
-    from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
-    from telegraft.impl.storage.disk import file_exists
-    from telegraft.impl.storage.identity import IDENTITY_FILE
-
     try:
         if not file_exists(data_dir / IDENTITY_FILE):
             raise typer.BadParameter(f"{data_dir} is not the data directory of a node")
@@ -532,8 +528,6 @@ def new_claim(
 
 def _ask_node(request: Path, timeout_s: float) -> bool:
     """Create an empty file, and return whether the node removes it in time. Otherwise withdraw it."""
-    from telegraft.impl.storage.disk import file_exists
-
     deadline_s = time.monotonic() + timeout_s
     request.unlink(missing_ok=True)
     request.touch(exist_ok=False)  # follows no link, which matters for root
@@ -566,10 +560,6 @@ async def _open_session(api: NodeApi, username: str, password: str) -> tuple[str
 
 
 async def _id_of(api: NodeApi, username: str) -> str:
-    from urllib.parse import quote
-
-    from telegraft.impl.client.operator import OperatorError
-
     found = (await api.request("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
     if not found:
         advice = f"telegraft auth register {username}, with --other if you are an administrator"
@@ -582,8 +572,6 @@ def _password(prompt: str, *, again: bool = False) -> str:
     """Prompt for a password without echo, or read a line if standard input is not a terminal."""
     if not sys.stdin.isatty():
         return sys.stdin.readline().rstrip("\r\n")
-    from getpass import getpass
-
     password = getpass(prompt)
     if again and getpass("Repeat password: ") != password:
         raise typer.BadParameter("the two passwords differ")

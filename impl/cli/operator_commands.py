@@ -4,7 +4,7 @@ import math
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -27,10 +27,20 @@ from telegraft.impl.runtime.extras import missing_for_push
 from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
 from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
-
-if TYPE_CHECKING:
-    from telegraft.impl.cli.cluster.members import ClusterAdmin
-
+lazy from telegraft.impl.cli import certificates
+lazy from telegraft.impl.cli import push_key as push_key_command
+lazy from telegraft.impl.cli.backups import backup as backup_command
+lazy from telegraft.impl.cli.backups import recover as recover_command
+lazy from telegraft.impl.cli.backups import restore as restore_command
+lazy from telegraft.impl.cli.cluster import compare, dev_cluster, health
+lazy from telegraft.impl.cli.cluster.members import ClusterAdmin
+lazy from telegraft.impl.cli.doctor import report as doctor_command
+lazy from telegraft.impl.cli.doctor.plugin_determinism import ask, print_comparison
+lazy from telegraft.impl.cli.messaging import chat as chat_command
+lazy from telegraft.impl.cli.messaging import download as download_command
+lazy from telegraft.impl.cli.messaging import send as send_command
+lazy from telegraft.impl.cli.node import init as init_command
+lazy from telegraft.impl.runtime.config import is_configured_by_environment
 
 app = Application(command_class=StrictCommand)
 member_app = Application(command_class=StrictCommand, help="List, add, remove and replace cluster members.")
@@ -68,9 +78,7 @@ def init(
         telegraft init --config node.toml
         telegraft init --config node-4.toml --join
     """
-    from telegraft.impl.cli.node import init as command
-
-    raise typer.Exit(command.main(config, join=join))
+    raise typer.Exit(init_command.main(config, join=join))
 
 
 @app.command()
@@ -92,8 +100,6 @@ def certs(
         telegraft certs chat 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3
         telegraft certs chat 2 --renew
     """
-    from telegraft.impl.cli import certificates
-
     raise typer.Exit(certificates.main(folder, cluster, nodes, renew=renew))
 
 
@@ -107,9 +113,7 @@ def push_key(file: Annotated[Path, typer.Argument(help="The file to create. It i
         telegraft push-key push.pem
     """
     _require_push()
-    from telegraft.impl.cli import push_key as command
-
-    raise typer.Exit(command.main(file))
+    raise typer.Exit(push_key_command.main(file))
 
 
 def _require_push() -> None:
@@ -173,8 +177,6 @@ def up(
     """
     if push is not None:
         _require_push()
-    from telegraft.impl.cli.cluster import dev_cluster
-
     plugin = state_machine and state_machine.resolve()
     raise typer.Exit(
         dev_cluster.main(
@@ -210,8 +212,6 @@ def check_health(
     Examples:
         telegraft cluster health --cluster https://10.0.0.1:8101 --wait 60
     """
-    from telegraft.impl.cli.cluster import health
-
     if not math.isfinite(timeout_s + wait_s):
         raise typer.BadParameter("expected a finite number of seconds", param_hint="--deadline or --wait")
     group = operate(cluster, lambda api: health.check(api, timeout_s, wait_s))
@@ -237,8 +237,6 @@ def compare_states(
     Examples:
         telegraft cluster compare --json
     """
-    from telegraft.impl.cli.cluster import compare
-
     result = operate(cluster, lambda api: compare.request(api, timeout_s))
     raise typer.Exit(print_result(compare.report(result, as_json=as_json), compare.EXIT_CODES[result["verdict"]]))
 
@@ -258,10 +256,8 @@ def chat(
         telegraft chat ann
         telegraft chat bob --join 'http://127.0.0.1:8101/#1234567'
     """
-    from telegraft.impl.cli.messaging import chat as command
-
     url, chat_id, _ = (DEFAULT_CLUSTER, None, 0) if link is None else parse_chat_link(link, "--join")
-    raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
+    raise typer.Exit(chat_command.main(node_urls(cluster, url), username, chat_id))
 
 
 def _positive(timeout_s: float | None) -> float | None:
@@ -332,12 +328,12 @@ def send(
         telegraft send 1234567 'It failed' --file build.log --file screen.png
     """
     with without_garbage_collection():
-        from telegraft.impl.cli.messaging import send as command
+        main = send_command.main
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
     with sigterm_as_interrupt():
-        code = command.main(
+        code = main(
             urls,
             link.chat_id,
             text,
@@ -372,21 +368,19 @@ def download(
         telegraft download 1234567 42 --dir logs
     """
     with without_garbage_collection():
-        from telegraft.impl.cli.messaging import download as command
+        main = download_command.main
 
     link = parse_chat_link(chat_id, "CHAT")
     if seq is not None and link.seq not in (0, seq):
         raise typer.BadParameter(f"the link already names message {link.seq}", param_hint="MESSAGE")
     urls = node_urls(cluster, link.url)
     with sigterm_as_interrupt():
-        code = command.main(urls, link.chat_id, seq or link.seq or None, folder, username=username, timeout_s=timeout_s)
+        code = main(urls, link.chat_id, seq or link.seq or None, folder, username=username, timeout_s=timeout_s)
     raise typer.Exit(code)
 
 
 def _operate[T](cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
-    from telegraft.impl.cli.cluster.members import ClusterAdmin
-
     return operate(cluster, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
 
@@ -397,8 +391,6 @@ def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> 
     Examples:
         telegraft member list --cluster https://10.0.0.1:8101
     """
-    from telegraft.impl.cli.cluster import health
-
     group = _operate(cluster, health.list_members)
     raise typer.Exit(print_result(health.report(group, as_json=as_json), 0 if group["leader_id"] else EXIT_FAILED))
 
@@ -490,15 +482,13 @@ def backup(
         telegraft backup chat.backup --cluster https://10.0.0.1:8101
         telegraft backup chat.backup --config node.toml
     """
-    from telegraft.impl.cli.backups import backup as command
-
     source = context.get_parameter_source("cluster")
     names_cluster = source is not None and source.name == "COMMANDLINE"  # the variable may be set for other commands
     if (config is not None or offline) and (names_cluster or not fresh):
         raise typer.BadParameter(
             "--cluster and --newest are for a running node, --config and --offline for a stopped one"
         )
-    raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
+    raise typer.Exit(backup_command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
 
 
 @app.command()
@@ -518,9 +508,7 @@ def restore(
     Examples:
         telegraft restore chat.backup --config node.toml
     """
-    from telegraft.impl.cli.backups import restore as command
-
-    raise typer.Exit(command.main(config, backup, same_name=same_name, keep_tokens=keep_tokens))
+    raise typer.Exit(restore_command.main(config, backup, same_name=same_name, keep_tokens=keep_tokens))
 
 
 @app.command()
@@ -549,9 +537,7 @@ def recover(
         telegraft recover chat.backup --config node.toml --copy data-of-node-2
         telegraft recover chat.backup --config node-1.toml --config node-2.toml
     """
-    from telegraft.impl.cli.backups import recover as command
-
-    raise typer.Exit(command.main(file, config or (), copy or (), keep_tokens=keep_tokens))
+    raise typer.Exit(recover_command.main(file, config or (), copy or (), keep_tokens=keep_tokens))
 
 
 @app.command()
@@ -596,8 +582,6 @@ def doctor(
         telegraft doctor node-1/data
         telegraft doctor --config node.toml --compare-state
     """
-    from telegraft.impl.runtime.config import is_configured_by_environment
-
     is_local = data_dir is not None or (cluster is None and (config is not None or is_configured_by_environment()))
     if not (is_local or cluster or set_aside) and (urls := os.environ.get(URL_VARIABLE)):
         cluster = [urls]
@@ -614,11 +598,9 @@ def doctor(
     if set_aside and data_dir is not None and config is not None:
         raise typer.BadParameter("takes either a data directory or --config", param_hint="--set-aside")
     if not is_local:
-        from telegraft.impl.cli.doctor.plugin_determinism import ask, print_comparison
-
         raise typer.Exit(print_comparison(operate(cluster, ask), as_json=as_json))
-    from telegraft.impl.cli.doctor import report as doctor
-
     with sigterm_as_interrupt():  # so that a signal removes the temporary copy of the state
-        status = doctor.main(data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state)
+        status = doctor_command.main(
+            data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state
+        )
     raise typer.Exit(status)

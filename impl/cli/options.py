@@ -5,17 +5,18 @@ import os
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from urllib.parse import quote
 
 import typer
+lazy import trio
 
 from telegraft.impl.http.header_formats import JOIN_FRAGMENT
 from telegraft.impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
 from telegraft.impl.ui.links import ChatLink, parse_link
-
-if TYPE_CHECKING:
-    from telegraft.impl.client.operator import NodeApi
-
+lazy from telegraft.impl.client.http.connections import open_http
+lazy from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
+lazy from telegraft.impl.transport.tls.errors import CertificateUnusable
 
 DEFAULT_CLUSTER = "http://127.0.0.1:8101"
 """The URL of node 1 in a default ``telegraft cluster up``."""
@@ -97,14 +98,6 @@ def operate[T](
 ) -> T:
     """Call ``work`` with an API client for the nodes of ``--cluster`` and return its result. On error, print it and
     exit."""
-    from urllib.parse import quote
-
-    import trio
-
-    from telegraft.impl.client.http.connections import open_http
-    from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
-    from telegraft.impl.transport.tls.errors import CertificateUnusable
-
     if in_session and (problem := token_encoding_problem()):
         raise typer.Exit(print_error(problem))
 

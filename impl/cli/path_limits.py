@@ -9,6 +9,7 @@ from pathlib import Path
 
 from telegraft.impl.runtime.config import ConfigError, NodeConfig
 from telegraft.impl.storage.initialization import STATE_FILE
+lazy from telegraft.impl.chat.out_of_process.server import address_of
 
 SQLITE_PATH_MAX_BYTES = 504
 """SQLite's limit for an absolute path with its links resolved: 512 bytes, less the suffix ``-journal``."""
@@ -40,14 +41,15 @@ def check_path_length(directory: Path) -> None:
 def check_paths(config: NodeConfig) -> None:
     """Raise ``ConfigError`` if the node could not open its database, or the socket of its state machine process."""
     check_path_length(config.data_dir)
-    if config.chat_process != "none":
-        from telegraft.impl.chat.out_of_process.server import address_of  # deferred: rarely used
+    if config.chat_process == "none":
+        return
 
-        if len(os.fsencode(address := address_of(config.data_dir / STATE_FILE))) > SOCKET_PATH_MAX_BYTES:
-            raise ConfigError(
-                f"chat_process needs the socket {address}, but a socket's path may have only {SOCKET_PATH_MAX_BYTES} "
-                "bytes: set data_dir to a shorter path"
-            )
+    address = address_of(config.data_dir / STATE_FILE)
+    if len(os.fsencode(address)) > SOCKET_PATH_MAX_BYTES:
+        raise ConfigError(
+            f"chat_process needs the socket {address}, but a socket's path may have only {SOCKET_PATH_MAX_BYTES} "
+            "bytes: set data_dir to a shorter path"
+        )
 
 
 def _size_bytes(path: Path) -> int:

@@ -7,15 +7,13 @@ state machine, and carries optional callbacks. The node treats commands, queries
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.storage.errors import is_out_of_space
-
-if TYPE_CHECKING:
-    from telegraft.impl.transport.framing import Hello
+lazy from telegraft.impl.transport.framing import Hello
 
 
 class SnapshotAbandoned(Exception):
@@ -216,9 +214,9 @@ class Application:
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 
-    announce: Callable[[Hello], Hello] = lambda hello: hello
+    announce: "Callable[[Hello], Hello]" = lambda hello: hello
     """Fill in the application's fields of the handshake that this node sends to a peer."""
-    record_peer: Callable[[Hello], Awaitable[None]] = _ignore
+    record_peer: "Callable[[Hello], Awaitable[None]]" = _ignore
     """Note the handshake of a peer of this cluster, before its messages are delivered."""
     on_applied: Callable[[], None] = lambda: None
     """Called after each batch of entries."""

@@ -9,6 +9,7 @@ import json
 import os
 import signal
 import sys
+lazy import ctypes
 
 PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 
@@ -16,8 +17,6 @@ PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 def main(parent_id: int, command: list[str]) -> None:
     """Replace this process with ``command``. Never returns."""
     if sys.platform == "linux":
-        import ctypes
-
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
         if os.getppid() != parent_id:
             sys.exit("error: the Telegraft node that started this program has exited")

@@ -10,7 +10,6 @@ the last, the log starts at the snapshot. For *reads*, see ``read_index_requests
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -27,9 +26,7 @@ from telegraft.impl.raft.messages import (
     ReadIndexResponse,
 )
 from telegraft.impl.raft.read_index_requests import ReadIndexRequests
-
-if TYPE_CHECKING:
-    from telegraft.impl.raft.core import Core
+lazy from telegraft.impl.raft.core import Core
 
 
 class Follower:

@@ -27,6 +27,7 @@ from pydantic import (
     ValidationInfo,
     model_validator,
 )
+lazy from pydantic import AnyUrl
 
 from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry
@@ -97,8 +98,6 @@ def _address(text: str) -> str:
 
 def _origin(text: str) -> str:
     """Normalize an origin as browsers do: lowercase, and without the scheme's default port."""
-    from pydantic import AnyUrl  # few nodes have such an option
-
     try:
         origin = str(AnyUrl(text)).removesuffix("/")
     except ValueError:

@@ -41,6 +41,8 @@ from typing import Any
 
 import trio
 from outcome import Error, Value
+lazy import structlog  # slow to import, and the harness needs it for nothing else
+lazy from trio._core import _traps  # private API, see the module docstring
 
 TRIO_RELEASES = ("0.35.",)
 """Version prefixes of the trio releases whose internals this module supports. pyproject.toml allows no others."""
@@ -112,8 +114,6 @@ def install(*, is_only_run: bool = False) -> bool:
     """
     global _only_loop
     if not trio.__version__.startswith(TRIO_RELEASES):
-        import structlog  # slow to import, and the harness needs it for nothing else
-
         structlog.get_logger().error(
             "inner event loop disabled: it does not support the installed trio. Heartbeats no longer have priority "
             "over clients, and throughput under load may be up to 40% lower",
@@ -332,8 +332,6 @@ class InnerLoop(trio.abc.Instrument):
     """The fast event loop that runs ready tasks directly whenever trio would block. Each trio run has one."""
 
     def __init__(self) -> None:
-        from trio._core import _traps  # private API, see the module docstring
-
         self._context: dict[str, Any] = vars(_run)  # this thread's attributes
         self._runner: Any = _run.runner
         self._checkpoint = _traps.CancelShieldedCheckpoint

@@ -4,7 +4,6 @@ import pytest
 import trio
 
 from telegraft.impl.chat.commands import QueryInSession
-from telegraft.impl.chat.out_of_process import proxy
 from telegraft.impl.chat.out_of_process.tests.in_thread import InThread
 from telegraft.impl.chat.push.keys import new_key
 from telegraft.impl.chat.tests.custom import KV
@@ -61,7 +60,7 @@ SHORTEST_ELECTION_TIMEOUT_S = 0.3
 
 async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virtual_clock, monkeypatch):
     """There and back: every call is answered, none waits for an election timeout, and what was written is read."""
-    monkeypatch.setattr(proxy, "Process", InThread)
+    monkeypatch.setattr("telegraft.impl.chat.node.data_directory.Process", InThread)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "push.pem").write_bytes(new_key())
     assert set(OPTIONS) == set(NodeConfig.model_fields) - NO_OPTIONS

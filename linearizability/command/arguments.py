@@ -3,14 +3,12 @@
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from linearizability import formats, models
 from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP
-
-if TYPE_CHECKING:
-    from linearizability.models.reply_modes import ReplyMeaning
-    from linearizability.models.transactions.levels import LevelName
+lazy from linearizability.models.reply_modes import MEANINGS, ReplyMeaning
+lazy from linearizability.models.transactions.levels import KNOWN_LEVELS, LevelName
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
@@ -37,9 +35,6 @@ class Option(NamedTuple):
 
     @property
     def help(self) -> str:
-        from linearizability.models.reply_modes import MEANINGS
-        from linearizability.models.transactions.levels import KNOWN_LEVELS
-
         return self.help_template.format(levels=KNOWN_LEVELS, meanings=", ".join(MEANINGS))
 
 
@@ -88,10 +83,10 @@ class Arguments:
     follow: bool = False
     program: str = "telegraft check"
     initial: str = ""
-    replies: ReplyMeaning | Literal[""] = ""
+    replies: "ReplyMeaning | Literal['']" = ""
     junit: Path | None = None
     markdown: Path | None = None
-    level: LevelName | Literal[""] = ""
+    level: "LevelName | Literal['']" = ""
     availability: str = ""
     more_histories: tuple[Path, ...] = ()
 

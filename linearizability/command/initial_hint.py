@@ -26,6 +26,7 @@ from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
+lazy from linearizability.models.transactions.register_steps import parse_steps
 lazy from linearizability.root_causes.trials import Trials, up_to_conflict
 
 MAX_OPTION_CHARACTERS = 1_000
@@ -128,8 +129,6 @@ def _value_read(model: Model[Any], read: Operation) -> Any:
         empty = None if model.name == "map" else ""
         return {} if read.output == empty else {field_name(key_and_value(read)[0]): read.output}
     if model.name == "multi-register":
-        from linearizability.models.transactions.register_steps import parse_steps
-
         first_steps = {key: (f, value) for f, key, value in reversed(parse_steps(read.output) or ())}
         return {key: value for key, (f, value) in reversed(first_steps.items()) if f == "r" and value is not None}
     return read.output

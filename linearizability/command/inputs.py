@@ -3,7 +3,7 @@
 import shlex
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability import formats
 from linearizability.command.arguments import Arguments, format_options
@@ -16,9 +16,7 @@ from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_option
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.saved_runs.folders import history_files, locate, reject_outdated, run_of
 from linearizability.verdict import Result
-
-if TYPE_CHECKING:
-    from linearizability.saved_runs.saved_run import SavedRun
+lazy from linearizability.saved_runs.saved_run import SavedRun, read_run
 
 
 class Input(NamedTuple):
@@ -27,7 +25,7 @@ class Input(NamedTuple):
 
     arguments: Arguments
     recorded: History | None = None
-    run: SavedRun | None = None
+    run: "SavedRun | None" = None
     choices: Choices | None = None
     is_file: bool = False  # whether the user named one file of the run
     result: Result | None = None  # if the history had to be checked to choose its model
@@ -118,8 +116,6 @@ def resolve_input(arguments: Arguments) -> Input:
 
     run = None
     if location is not None:
-        from linearizability.saved_runs.saved_run import read_run
-
         run = read_run(location, arguments.format or None, file, follow=arguments.follow)
         arguments = replace(arguments, follow=run.is_growing)
         _refuse_load(arguments.model, run)

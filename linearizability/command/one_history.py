@@ -5,7 +5,8 @@ import re
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from traceback import walk_tb
 
 from linearizability import formats, models
 from linearizability._reasons import sentences
@@ -38,11 +39,10 @@ from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.progress import report_phase
 from linearizability.subclass_overrides import own_methods
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict, no_verdict_reason, reason_of
+lazy from linearizability.command.initial_hint import suggest_initial
+lazy from linearizability.online.follow import StopReason, follow
 lazy from linearizability.recording_mistakes.repeated_keys import without_repeated_keys
-
-if TYPE_CHECKING:
-    from linearizability.online.follow import StopReason
-    from linearizability.saved_runs.candidates import Candidate
+lazy from linearizability.saved_runs.candidates import Candidate, compare
 
 OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
 """Matches the start of a model's error message about one operation."""
@@ -54,7 +54,7 @@ class _Checked(NamedTuple):
     model: Model[Any]
     recorded: History
     result: Result
-    end: StopReason | None = None
+    end: "StopReason | None" = None
 
 
 def check_history(arguments: Arguments, heap: Heap, *, is_brief: bool) -> Outcome:
@@ -78,8 +78,6 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
     choices = given.choices
     if choices is None or not choices.candidates or given.recorded is None:
         return given
-    from linearizability.saved_runs.candidates import compare
-
     recorded = given.recorded.operations + given.recorded.failed
     end_s = time.monotonic() + given.arguments.limit_s
 
@@ -146,8 +144,6 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if has_keys(model, operations) and result.verdict is not Verdict.VALID:
             recorded = without_repeated_keys(model, recorded, initial)  # for the explanation
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
-            from linearizability.command.initial_hint import suggest_initial
-
             result = suggest_initial(model, recorded, result, arguments.limit_s)
         result = conclude(result, recorded, given.run, share)
         result = replace(result, warnings=(*result.warnings, *given.warnings))
@@ -172,8 +168,6 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
 
 def _failed_method(error: Exception, model: Model[Any]) -> str:
     """Return a phrase that names the user's method in which an error arose, or "" if it arose in none."""
-    from traceback import walk_tb
-
     lines = {frame.f_code.co_name: line for frame, line in walk_tb(error.__traceback__)}
     own = own_methods(model, [name for name in lines if name in vars(Model)])
     return f" (in {own[-1]}, line {lines[own[-1]]})" if own else ""
@@ -187,8 +181,6 @@ def _deadline_s(arguments: Arguments, model: Model[Any], operations: int) -> flo
 
 
 def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, StopReason]:
-    from linearizability.online.follow import StopReason, follow
-
     file = arguments.history
     recorded, result, end = follow(
         model,

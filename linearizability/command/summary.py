@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability import formats
 from linearizability.explanation.explanation import format_state
@@ -23,9 +23,16 @@ from linearizability.report.headline import (
 from linearizability.shared_output.streams import escaped_line
 from linearizability.values import describe_request, is_initial, literal, shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
-
-if TYPE_CHECKING:
-    from linearizability.online.follow import StopReason
+lazy from linearizability.explanation.suspect import furthest_order_lines
+lazy from linearizability.models.transactions.isolation import IsolationModel
+lazy from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
+lazy from linearizability.online.follow import StopReason
+lazy from linearizability.report.contradiction import contradiction_lines
+lazy from linearizability.report.cycle import cycle_lines
+lazy from linearizability.report.page import operation_rows
+lazy from linearizability.report.violation_counts import CountsViolations, count_by_class
+lazy from linearizability.root_causes.value_sources import overwritten_read
+lazy from linearizability.shared_output.formatting import NS_PER_S, RECORDS, clock_of, visible
 
 MAX_COUNTED_OPERATIONS = 5_000
 """In a longer partition, only the HTML report counts the violations: that may take longer than the check."""
@@ -101,8 +108,6 @@ def json_summary(
 
 def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     """Return the JSON fields that only guarantees other than linearizability have."""
-    from linearizability.models.transactions.levels import SEQUENTIAL
-
     reported: dict[str, Any] = {}
     if result.guarantee:
         reported["guarantee"] = result.guarantee
@@ -131,8 +136,6 @@ def isolation_level(model: Model[Any]) -> str | None:
     """Return the name of the isolation level that a model checks, or None if it checks something else."""
     if not model.guarantee:
         return None
-    from linearizability.models.transactions.isolation import IsolationModel
-
     return model.level.name if isinstance(model, IsolationModel) else None
 
 
@@ -140,8 +143,6 @@ def _noun(model: Model[Any]) -> str:
     """Return what precedes the index of an operation in a sentence."""
     if not model.guarantee:
         return "operation "
-    from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
-
     return CALL_PREFIX if model.guarantee == SEQUENTIAL.noun else "operation "
 
 
@@ -187,8 +188,6 @@ def text_summary(
     reason, *more = reason_lines(result)
     names_partition = parts.names_partition
     if result.cycle:  # the drawing has the other sentences
-        from linearizability.report.cycle import cycle_lines
-
         reason = parts.first
         more = ["", *cycle_lines(result.cycle, result.cases, result.guarantee), ""]
 
@@ -213,20 +212,14 @@ def text_summary(
 
     text += found_sentences(result, counts)
     if result.clock_error is not None:
-        from linearizability.shared_output.formatting import clock_of
-
         skew = clock_of(recorded).duration(result.clock_error)
         text.append(f"a clock error of {skew} in each direction would explain the violation")
     if end is not None:
         text.append(STOP_MESSAGES[end])
 
     if result.suspect is not None:
-        from linearizability.explanation.suspect import furthest_order_lines
-
         text += ["", *furthest_order_lines(model, result.explained_order, result.suspect)]
     if explain and result.core:
-        from linearizability.shared_output.formatting import RECORDS, clock_of
-
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that led to the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
@@ -242,8 +235,6 @@ def _counts_in_partition(model: Model[Any], result: Result) -> Mapping[str, int]
     part = result.invalid_partition
     if result.anomaly or not 0 < len(part) <= MAX_COUNTED_OPERATIONS:
         return {}
-    from linearizability.report.violation_counts import CountsViolations, count_by_class
-
     if isinstance(model, CountsViolations):  # it needs the whole history
         return {}
     counts = count_by_class(model, (), result, parts={None: part})
@@ -258,24 +249,16 @@ def warning_lines(warnings: Sequence[str]) -> list[str]:
 
 
 def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample, *, explain: bool) -> list[str]:
-    from linearizability.report.cycle import cycle_lines
-    from linearizability.shared_output.formatting import clock_of, visible
-
     heading = f"example of {example_title(example)}:"
     drawing = cycle_lines(example.cycle, example.cases, model.guarantee)
     lines = [heading, *drawing] if drawing else [f"{heading} {visible(example.sentence)}"]
     if explain and example.core:
-        from linearizability.report.contradiction import contradiction_lines
-        from linearizability.report.page import operation_rows
-
         rows = operation_rows(model, example.core, labels=example.labels)
         lines += ["", *contradiction_lines(rows, clock_of(recorded))]
     return lines
 
 
 def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str]) -> str:
-    from linearizability.shared_output.formatting import NS_PER_S
-
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     label = labels.get(op.index) or model.describe_operation(op)
@@ -329,8 +312,6 @@ class Places:
 
     def stale_read_sentence(self) -> str:
         """Return what can replace the reason if that says only that a read returned an overwritten value, or ""."""
-        from linearizability.root_causes.value_sources import overwritten_read
-
         found = overwritten_read(self._model, self._result)
         if found is None:
             return ""

@@ -1,7 +1,7 @@
 """Defines what ``explanation`` takes and returns. That module is loaded only for an invalid history."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability._reasons import marked, prefixed
 from linearizability.fast_check import Contradiction
@@ -9,9 +9,7 @@ from linearizability.history import Operation
 from linearizability.model import WHOLE, Model, name_of
 from linearizability.model_wrappers import HashableState
 from linearizability.verdict import AnomalyExample, Dependency, PartitionResult, Result, Verdict
-
-if TYPE_CHECKING:
-    from linearizability.explanation.state_before_violation import StateBefore
+lazy from linearizability.explanation.state_before_violation import StateBefore
 
 
 class Finding(NamedTuple):
@@ -23,7 +21,7 @@ class Finding(NamedTuple):
     core_is_minimal: bool = False
     anomaly: str | None = None
     clock_error: int | None = None
-    before: StateBefore | None = None
+    before: "StateBefore | None" = None
     core_is_of_state: bool = False
     invalid_partition: tuple[Operation, ...] = ()
     cycle: tuple[Dependency, ...] = ()

@@ -11,7 +11,7 @@ from linearizability.formats.reader import NotPairs, RecordReader, read_stream
 from linearizability.formats.shared_elements import may_have_long_lists
 from linearizability.history import History, HistoryError, Operation
 from linearizability.key_places import MovedHistory
-from linearizability.lazy_imports import load
+lazy from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
 
 
 class Format(NamedTuple):
@@ -22,19 +22,12 @@ class Format(NamedTuple):
 FormatName: TypeAlias = Literal["jsonl", "porcupine-kv", "edn", "jepsen-log"]
 
 
-def _format_in(module: str) -> Format:
-    """Return the format of a module, which is imported on first use."""
-    return Format(
-        lambda head: load(f"formats.{module}:recognises")(head),
-        lambda source: load(f"formats.{module}:Reader")(source),
-    )
-
-
 FORMATS: dict[str, Format] = {
-    "jsonl": _format_in("jsonl"),
-    "porcupine-kv": _format_in("porcupine_kv"),
-    "edn": _format_in("jepsen_edn"),
-    "jepsen-log": _format_in("jepsen_log"),
+    # Functions, so that a module is loaded only once it is tried.
+    "jsonl": Format(lambda head: jsonl.recognises(head), lambda source: jsonl.Reader(source)),
+    "porcupine-kv": Format(lambda head: porcupine_kv.recognises(head), lambda source: porcupine_kv.Reader(source)),
+    "edn": Format(lambda head: jepsen_edn.recognises(head), lambda source: jepsen_edn.Reader(source)),
+    "jepsen-log": Format(lambda head: jepsen_log.recognises(head), lambda source: jepsen_log.Reader(source)),
 }
 
 

@@ -6,6 +6,8 @@ from collections.abc import Collection, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
+lazy from decimal import Decimal
+lazy from fractions import Fraction
 
 from linearizability.formats.reader import SHOWN_CHARACTERS
 from linearizability.values import PLAIN, ByContent, Keyword, Tagged, value_key
@@ -165,13 +167,9 @@ def _parse_number(token: str) -> Any:
                 return int(sign + octal, 8)
             return int(sign + digits, int(radix))
         if re.fullmatch(RATIO, token):
-            from fractions import Fraction
-
             ratio = Fraction(token)
             return ratio.numerator if ratio.denominator == 1 else ratio
         if re.fullmatch(REAL_NUMBER, token.removesuffix("M")) and not token.lstrip("+-").isdigit():
-            from decimal import Decimal
-
             return Decimal(token[:-1]) if token.endswith("M") else float(token)
     raise ValueError(f"not a number: {token[:SHOWN_CHARACTERS]!r}")
 

@@ -7,6 +7,8 @@ from contextlib import ExitStack, contextmanager
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import IO, cast
+lazy import gzip
+lazy import zlib
 
 from linearizability.history import HistoryError
 
@@ -54,9 +56,6 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _decompressed(file: IO[bytes], path: Path) -> Iterator[IO[bytes]]:
-    import gzip
-    import zlib
-
     try:
         yield cast("IO[bytes]", gzip.GzipFile(fileobj=file))
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:

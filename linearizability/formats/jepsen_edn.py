@@ -15,6 +15,7 @@ from linearizability.formats.fields import KEYS
 from linearizability.formats.reader import SHOWN_CHARACTERS, Notation, RecordReader, read_with
 from linearizability.history import Operation
 from linearizability.values import literal
+lazy from linearizability.formats.edn import Scanner
 
 NAME = "edn"
 
@@ -41,8 +42,6 @@ class Reader(RecordReader):
     """Reads EDN records line by line. A record may span several lines."""
 
     def __init__(self, source: str) -> None:
-        from linearizability.formats.edn import Scanner  # not needed to recognize a format
-
         super().__init__(source, NAME, NOTATION)
         self._scanner = Scanner(source, STRICT_KEYS)
 

@@ -14,6 +14,7 @@ from linearizability.formats.jepsen_edn import NOTATION
 from linearizability.formats.reader import MIXED_UP, SHOWN_CHARACTERS, RecordReader, read_with
 from linearizability.history import History, Operation
 from linearizability.values import NIL_STRING
+lazy from linearizability.formats.edn_values import parse_string
 
 NAME = "porcupine-kv"
 
@@ -82,8 +83,6 @@ class Reader(RecordReader):
 
 
 def _unescaped(content: str) -> str:
-    from linearizability.formats.edn_values import parse_string
-
     try:
         return parse_string(content)
     except ValueError:  # the recorder does not escape backslashes

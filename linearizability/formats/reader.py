@@ -24,7 +24,7 @@ from io import BytesIO, StringIO
 from operator import attrgetter
 from pathlib import Path
 from sys import intern
-from typing import IO, TYPE_CHECKING, Any, NamedTuple
+from typing import IO, Any, NamedTuple
 
 from linearizability.formats.fields import (
     FINAL,
@@ -62,9 +62,7 @@ from linearizability.key_places import ABSENT, values_have_keys
 from linearizability.limits import gc_paused
 from linearizability.shared_output.progress import report_phase, share_read
 from linearizability.values import Keyword, equal
-
-if TYPE_CHECKING:
-    from linearizability.formats.typed_records import RecordType
+lazy from linearizability.formats.typed_records import RecordType
 
 # The processes that are not clients: one injects faults, the other observes the system.
 NEMESIS = "nemesis"

@@ -22,70 +22,85 @@ the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that h
 
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
+lazy from importlib.metadata import EntryPoint, entry_points
+lazy from pkgutil import resolve_name
 
-from linearizability.lazy_imports import LazyTable
 from linearizability.model import Model, ModelError
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
-
-    from linearizability.models.reply_modes import ReplyMeaning
-    from linearizability.models.transactions.levels import LevelName
+lazy from linearizability.models.bank import Bank
+lazy from linearizability.models.bank.bank_total import BankTotal
+lazy from linearizability.models.counter import Counter
+lazy from linearizability.models.counter.eventual_counter import CounterBounds, EventualCounter
+lazy from linearizability.models.echo import Echo
+lazy from linearizability.models.kafka import Kafka
+lazy from linearizability.models.lock import ExpiringLease, FencedLock, Mutex
+lazy from linearizability.models.log import Log, Logs
+lazy from linearizability.models.log.group_log import GroupLog
+lazy from linearizability.models.log.joined_logs import JoinedLogs
+lazy from linearizability.models.log.sparse_log import SparseLog
+lazy from linearizability.models.queue import PriorityQueue, Queue, Stack, UnorderedQueue
+lazy from linearizability.models.queue.bounded_queue import BoundedQueue
+lazy from linearizability.models.register import CasRegister, Register
+lazy from linearizability.models.register.kv import KeyValue, Map, WholeKeyValue
+lazy from linearizability.models.reply_modes import ReplyMeaning, WithReplies
+lazy from linearizability.models.set import Set
+lazy from linearizability.models.set.eventual_set import EventualSet
+lazy from linearizability.models.transactions.levels import LevelName
+lazy from linearizability.models.transactions.list_append import ListAppend
+lazy from linearizability.models.transactions.multi_register import MultiRegister
+lazy from linearizability.models.transactions.register_transactions import RegisterTransactions
+lazy from linearizability.models.transactions.sequential_registers import SequentialRegisters
+lazy from linearizability.models.unique_ids import UniqueIds
+lazy from linearizability.python_file import only_subclass, place_of, run_file
 
 GROUP = "linearizability.models"
 
 FOUND_AS = "_found_as"
 """The attribute in which ``find`` notes the name that selected a user's model, for the command in a report."""
 
-BUILT_IN: LazyTable[Callable[[], Model[Any]]] = LazyTable(
-    {
-        "register": "models.register:Register",
-        "cas-register": "models.register:CasRegister",
-        "group-log": "models.log.group_log:GroupLog",
-        "joined-logs": "models.log.joined_logs:JoinedLogs",
-        "kv": "models.register.kv:KeyValue",
-        "kv-whole": "models.register.kv:WholeKeyValue",
-        "set": "models.set:Set",
-        "counter": "models.counter:Counter",
-        "queue": "models.queue:Queue",
-        "stack": "models.queue:Stack",
-        "priority-queue": "models.queue:PriorityQueue",
-        "unordered-queue": "models.queue:UnorderedQueue",
-        "bounded-queue": "models.queue.bounded_queue:BoundedQueue",
-        "mutex": "models.lock:Mutex",
-        "fenced-lock": "models.lock:FencedLock",
-        "lease": "models.lock:ExpiringLease",
-        "unique-ids": "models.unique_ids:UniqueIds",
-        "bank": "models.bank:Bank",
-        "multi-register": "models.transactions.multi_register:MultiRegister",
-        "map": "models.register.kv:Map",
-        "log": "models.log:Log",
-        "logs": "models.log:Logs",
-        "sparse-log": "models.log.sparse_log:SparseLog",
-    }
-)
-"""The built-in models that are checked for linearizability."""
+BUILT_IN: dict[str, Callable[[], type[Model[Any]]]] = {
+    "register": lambda: Register,
+    "cas-register": lambda: CasRegister,
+    "group-log": lambda: GroupLog,
+    "joined-logs": lambda: JoinedLogs,
+    "kv": lambda: KeyValue,
+    "kv-whole": lambda: WholeKeyValue,
+    "set": lambda: Set,
+    "counter": lambda: Counter,
+    "queue": lambda: Queue,
+    "stack": lambda: Stack,
+    "priority-queue": lambda: PriorityQueue,
+    "unordered-queue": lambda: UnorderedQueue,
+    "bounded-queue": lambda: BoundedQueue,
+    "mutex": lambda: Mutex,
+    "fenced-lock": lambda: FencedLock,
+    "lease": lambda: ExpiringLease,
+    "unique-ids": lambda: UniqueIds,
+    "bank": lambda: Bank,
+    "multi-register": lambda: MultiRegister,
+    "map": lambda: Map,
+    "log": lambda: Log,
+    "logs": lambda: Logs,
+    "sparse-log": lambda: SparseLog,
+}
+"""The built-in models that are checked for linearizability. A function returns each class, so that a check loads only
+the model that it uses."""
 
-OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
-    {
-        "eventual-set": "models.set.eventual_set:EventualSet",
-        "eventual-counter": "models.counter.eventual_counter:EventualCounter",
-        "counter-bounds": "models.counter.eventual_counter:CounterBounds",
-        "bank-total": "models.bank.bank_total:BankTotal",
-        "list-append": "models.transactions.list_append:ListAppend",
-        "kafka": "models.kafka:Kafka",
-        "echo": "models.echo:Echo",
-    }
-)
+OTHER_GUARANTEES: dict[str, Callable[[], type[Model[Any]]]] = {
+    "eventual-set": lambda: EventualSet,
+    "eventual-counter": lambda: EventualCounter,
+    "counter-bounds": lambda: CounterBounds,
+    "bank-total": lambda: BankTotal,
+    "list-append": lambda: ListAppend,
+    "kafka": lambda: Kafka,
+    "echo": lambda: Echo,
+}
 """The built-in models that have a ``Model.guarantee``."""
 
-WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
-    {
-        "list-append": "models.transactions.list_append:ListAppend",
-        "multi-register": "models.transactions.register_transactions:RegisterTransactions",
-    }
-)
+WITH_LEVELS: dict[str, Callable[[], Callable[[str], Model[Any]]]] = {
+    "list-append": lambda: ListAppend,
+    "multi-register": lambda: RegisterTransactions,
+}
 """The built-in models that take an isolation level."""
 
 WITH_SEQUENTIAL = ("register", "cas-register", "kv", "map")
@@ -107,6 +122,12 @@ def names() -> list[str]:
     return sorted({*BUILT_IN, *OTHER_GUARANTEES, *_external()})
 
 
+def built_in_class(name: str) -> type[Model[Any]] | None:
+    """Return the class of the built-in model with this name, if there is one."""
+    load = BUILT_IN.get(name) or OTHER_GUARANTEES.get(name)
+    return None if load is None else load()
+
+
 def stable_name(model: str) -> str:
     """Return the name of one of our models that is given as ``MODULE:CLASS``. Any other model stays as it is.
 
@@ -118,8 +139,8 @@ def stable_name(model: str) -> str:
         return LOAD_MODEL
 
     if module.partition(".")[0] == "linearizability" and not module.endswith(".py"):
-        for name, reference in (BUILT_IN.data | OTHER_GUARANTEES.data).items():
-            if str(reference).endswith(f":{kind}"):
+        for name, load in (BUILT_IN | OTHER_GUARANTEES).items():
+            if load().__name__ == kind:
                 return name
         for reference in UNNAMED_CLASSES:
             if reference.endswith(f":{kind}"):
@@ -136,8 +157,6 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
     if level == "sequential":
         return _sequential(name, replies)
     if replies:
-        from linearizability.models.reply_modes import WithReplies
-
         return WithReplies(find(name, level=level), replies)
     if level:
         if name not in WITH_LEVELS:
@@ -145,12 +164,9 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
             if name in WITH_SEQUENTIAL:
                 raise ModelError(f"except for sequential, {fault}. Omit it, or give --level sequential")
             raise ModelError(f"{fault}. Omit it")
-        return WITH_LEVELS[name](level)
-    for table in (BUILT_IN, OTHER_GUARANTEES):
-        if name in table:
-            return table[name]()
-
-    from linearizability.python_file import place_of
+        return WITH_LEVELS[name]()(level)
+    if kind := built_in_class(name):
+        return kind()
 
     external = None if ".py:" in name else _external().get(name)
     file, _, attribute = (name, "", "") if name.endswith(".py") else name.rpartition(":")
@@ -174,8 +190,6 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
 
 
 def _sequential(name: str, replies: ReplyMeaning | Literal[""]) -> Model[Any]:
-    from linearizability.models.transactions.sequential_registers import SequentialRegisters
-
     if name not in WITH_SEQUENTIAL:
         advice = "For transactions, give --level strong-session-serializable" if name in WITH_LEVELS else "Omit it"
         known = ", ".join(WITH_SEQUENTIAL)
@@ -187,10 +201,6 @@ def _sequential(name: str, replies: ReplyMeaning | Literal[""]) -> Model[Any]:
 
 def _load(file: str, name: str) -> Any:
     """Return the object ``name`` of a file or a module. A file's default is its only model."""
-    from pkgutil import resolve_name
-
-    from linearizability.python_file import only_subclass, run_file
-
     if not file.endswith(".py"):
         return resolve_name(f"{file}:{name}")
     module = run_file(file, f"_model_file_{file.encode().hex()}", os.path.dirname(os.path.abspath(file)))
@@ -202,6 +212,4 @@ def _load(file: str, name: str) -> Any:
 
 
 def _external() -> dict[str, EntryPoint]:
-    from importlib.metadata import entry_points
-
     return {point.name: point for point in entry_points(group=GROUP)}

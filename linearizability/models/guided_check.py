@@ -26,6 +26,7 @@ from linearizability.search.witness import replay_error
 from linearizability.subclass_overrides import overrides_rules
 from linearizability.values import name_operation
 from linearizability.verdict import Verdict
+lazy from linearizability.explanation.minimal_core import irreducible_core
 
 METHOD = "greedy-sweep"
 
@@ -144,8 +145,6 @@ class GuidedCheck(NamedTuple):
 
     def _refute(self, projection: Projection, operations: Sequence[Operation]) -> Contradiction | None:
         """Search a projection, and return a few of its operations as recorded if they contradict each other."""
-        from linearizability.explanation.minimal_core import irreducible_core
-
         budget = PROJECTION_CONFIGURATIONS + PROJECTION_CONFIGURATIONS_PER_OPERATION * len(projection.operations)
         limits = limits_of(self.tick).for_subtask(budget)
         offending = None

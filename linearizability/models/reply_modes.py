@@ -19,6 +19,7 @@ from linearizability.search.witness import replay_error
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
+lazy from linearizability.models.register.kv import value_of
 
 ReplyMeaning: TypeAlias = Literal["new-value", "old-value", "new-length", "changed", "ack"]
 
@@ -45,8 +46,6 @@ class Updates(NamedTuple):
 
 
 def _stored_text(state: Any, input: Any) -> Any:
-    from linearizability.models.register.kv import value_of
-
     return value_of(state, input[1])
 
 

@@ -8,7 +8,7 @@ signs that need a second check.
 from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from linearizability.formats.fields import MAX_NAMED_FIELDS, NODE
 from linearizability.history import FAIL, OK, HistoryError, Operation
@@ -29,9 +29,7 @@ from linearizability.root_causes.failing_part import COLLECTIONS
 from linearizability.values import as_key, equal, literal, value_key
 from linearizability.values.maps import MAP_TYPES
 from linearizability.verdict import Result, Verdict
-
-if TYPE_CHECKING:
-    from linearizability.models.queue import Collection
+lazy from linearizability.models.queue import Collection
 
 KEY_VALUE_MODELS = {"kv": KV_OPERATIONS, "kv-whole": KV_OPERATIONS, "map": MAP_OPERATIONS}
 
@@ -108,7 +106,7 @@ def built_in_base(model: Model[Any]) -> Model[Any] | None:
     """Return the built-in model of linearizability inside ``--partition``, ``--level`` and ``--replies``, if any."""
     inner = inside_keys_and_level(model)
     base = inner.model if isinstance(inner, WithReplies) else inner
-    return base if BUILT_IN.get(base.name) is type(base) else None
+    return base if base.name in BUILT_IN and BUILT_IN[base.name]() is type(base) else None
 
 
 def inside_keys_and_level(model: Model[Any]) -> Model[Any]:

@@ -22,6 +22,7 @@ from linearizability.recording_mistakes.misread_warnings import KEYED_MODELS, bu
 from linearizability.recording_mistakes.recorded_keys import is_one_object, may_name_objects
 from linearizability.values import equal
 from linearizability.verdict import Result, Verdict
+lazy from linearizability.recording_mistakes.unread_clocks import unread_clocks
 
 Judge: TypeAlias = Callable[[Model[Any], Sequence[Operation]], Verdict]
 """Returns the verdict of a model on some operations, whether or not they are vacuous."""
@@ -114,8 +115,6 @@ def _readings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
 
 
 def _by_clocks(model: Model[Any], operations: Sequence[Operation]) -> Iterator[Reading]:
-    from linearizability.recording_mistakes.unread_clocks import unread_clocks
-
     for clock in unread_clocks(operations, model.reads_fields):
         advice = (
             "If all clients share that clock, record it as 'time', in whole nanoseconds. If the lines are in the order "

@@ -19,6 +19,10 @@ from linearizability.model import Model
 from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
 from linearizability.verdict import Result
 lazy from linearizability.recording_mistakes.repeated_keys import without_repeated_keys
+lazy from linearizability.report import page
+lazy from linearizability.report.contradiction import contradiction_lines
+lazy from linearizability.shared_output.formatting import clock_of
+lazy from linearizability.shared_output.html_document import write_atomically
 
 __all__ = ["contradiction_text", "write_report"]
 
@@ -37,9 +41,6 @@ def write_report(
     ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it. The
     options that select ``model`` are added. ``notes`` are sentences to show beside the verdict.
     """
-    from linearizability.report import page
-    from linearizability.shared_output.html_document import write_atomically
-
     model = with_recorded_keys(model, (*history.operations, *history.failed))
     history = without_repeated_keys(model, history)
     target = Path(target)
@@ -48,8 +49,4 @@ def write_report(
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:
     """Return the lines that draw the contradicting operations in a terminal; [] if there are none."""
-    from linearizability.report import page
-    from linearizability.report.contradiction import contradiction_lines
-    from linearizability.shared_output.formatting import clock_of
-
     return contradiction_lines(page.rows_of(model, result), clock_of(history))

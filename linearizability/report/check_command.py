@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
-from linearizability.models import BUILT_IN, FOUND_AS, OTHER_GUARANTEES, WITH_LEVELS
+from linearizability.models import FOUND_AS, WITH_LEVELS, built_in_class
 from linearizability.models.keyed import Keyed
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.transactions.levels import SEQUENTIAL
@@ -62,11 +62,11 @@ def _selection(model: Any) -> tuple[str, dict[str, str]]:
 
     if FOUND_AS in vars(model):
         return vars(model)[FOUND_AS], options
-    if type(model) is WITH_LEVELS.get(model.name):
+    if model.name in WITH_LEVELS and type(model) is WITH_LEVELS[model.name]():
         return model.name, options | {"--level": model.level.name}
     if not _has_default_arguments(model):
         return "", {}
-    if type(model) in (BUILT_IN.get(model.name), OTHER_GUARANTEES.get(model.name)):
+    if type(model) is built_in_class(model.name):
         return model.name, options
 
     reference = _class_reference(type(model))

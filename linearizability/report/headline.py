@@ -6,15 +6,13 @@ Terminal summaries, verdict.json and HTML reports all use these sentences.
 import re
 from collections.abc import Mapping, Sequence
 from itertools import combinations
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability.history import Operation
 from linearizability.model import Model
 from linearizability.values import shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict
-
-if TYPE_CHECKING:
-    from linearizability.report.fault_intervals import Fault
+lazy from linearizability.report.fault_intervals import Fault
 
 UNCLASSIFIED = "not-linearizable"
 

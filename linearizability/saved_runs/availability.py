@@ -1,14 +1,12 @@
 """Checks that enough operations succeeded (``--availability``), as Maelstrom's stats and availability checks do."""
 
 from collections import Counter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from fractions import Fraction
 
 from linearizability.history import FAIL, OK, PENDING, CheckError, History
 from linearizability.models.operation_parsing import KAFKA_WITHOUT_EFFECT
 from linearizability.values import literal
-
-if TYPE_CHECKING:
-    from fractions import Fraction
 
 NONE = "none"
 SOME = "some"
@@ -34,8 +32,6 @@ def required_share(availability: str) -> Fraction | None:
     """Return the share of operations that must succeed, or None for no requirement. May raise ``CheckError``."""
     if availability in ("", NONE):
         return None
-
-    from fractions import Fraction
 
     if availability in SHARES:
         return Fraction(SHARES[availability])

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from linearizability.history import CheckError
 from linearizability.verdict import Result, Verdict
+lazy from linearizability.models.final_reads import ASSUMED_FINAL
 
 WEAKER = {
     "set": ("eventual-set",),
@@ -100,8 +101,6 @@ def _reason(verdict: Verdict, others: Sequence[str]) -> str:
 
 def _certain_verdict(result: Result) -> Verdict:
     """Return the verdict, unless a violation rests on the guess that the system had converged at the last read."""
-    from linearizability.models.final_reads import ASSUMED_FINAL
-
     is_guess = result.verdict is Verdict.INVALID and ASSUMED_FINAL in result.warnings
     return Verdict.UNKNOWN if is_guess else result.verdict
 

@@ -5,7 +5,6 @@ import shlex
 from collections import defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from linearizability.history import OK, CheckError, History, Operation
 from linearizability.key_places import KeyPlace, named_place, place_in
@@ -17,10 +16,10 @@ from linearizability.saved_runs.availability import SOME, TOTAL
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
 from linearizability.values import as_value, field_name
-
-if TYPE_CHECKING:
-    from linearizability.saved_runs.candidates import Candidate
-    from linearizability.saved_runs.saved_run import SavedRun
+lazy from linearizability.models.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
+lazy from linearizability.saved_runs.candidates import Candidate
+lazy from linearizability.saved_runs.maelstrom import WORKLOADS
+lazy from linearizability.saved_runs.saved_run import SavedRun
 
 MODEL_OPTIONS = ("model", "level", "partition", "replies", "initial")
 
@@ -59,7 +58,7 @@ class Choices:
     chosen: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    candidates: list[Candidate] = field(default_factory=list)
+    candidates: "list[Candidate]" = field(default_factory=list)
 
     def value(self, option: str) -> str:
         return self.given.get(option) or self.chosen.get(option, "")
@@ -82,8 +81,6 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
 
     operations = history.operations + history.failed
     if run is not None and run.workload:
-        from linearizability.saved_runs.maelstrom import WORKLOADS
-
         workload = WORKLOADS[run.workload]
         if choices.value("model") in ("", workload.model):
             options = {"model": workload.model, "partition": workload.partition}
@@ -128,8 +125,6 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation], place: K
     if model or len(plausible) == 1:
         choices.choose({"model": first}, f"it fits the operations ({listed(used)})")
     else:
-        from linearizability.saved_runs.candidates import Candidate
-
         choices.candidates = [Candidate(name, meaning) for name, meaning in plausible.items()]
     if place and _is_single_object(first):
         choices.choose({"partition": str(place.name)}, "every request has a key there")
@@ -148,8 +143,6 @@ def _find_place(operations: Sequence[Operation]) -> KeyPlace | None:
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:
-    from linearizability.models.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
-
     if not names:
         if choices.value("model") == "multi-register" and (choices.value("partition") or _repeats_write(operations)):
             choices.notes.append("chose no --level, since levels need unique values; linearizability was checked")
@@ -188,8 +181,6 @@ def _repeats_write(operations: Sequence[Operation]) -> bool:
 
 
 def _choose_availability(choices: Choices, run: SavedRun, operations: Sequence[Operation]) -> None:
-    from linearizability.saved_runs.maelstrom import WORKLOADS
-
     if run.workload and WORKLOADS[run.workload].needs_every_reply:
         choices.choose({"availability": TOTAL}, f"the workload {run.workload} requires a reply to every request")
 

@@ -5,7 +5,7 @@ required availability is invalid.
 """
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from fractions import Fraction
 
 from linearizability._reasons import sentences, violated
 from linearizability.formats.fields import FINAL_READ
@@ -13,11 +13,8 @@ from linearizability.history import History
 from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
 from linearizability.saved_runs.evident_model import EVENTUAL
 from linearizability.verdict import Result, Verdict, no_verdict_reason, reason_of, with_progress
-
-if TYPE_CHECKING:
-    from fractions import Fraction
-
-    from linearizability.saved_runs.saved_run import SavedRun
+lazy from linearizability.models.kafka.anomalies import LOST, UNSEEN
+lazy from linearizability.saved_runs.saved_run import SavedRun
 
 
 def conclude(result: Result, history: History, run: SavedRun | None, share: Fraction | None) -> Result:
@@ -48,8 +45,6 @@ def _assumes_finished_run(result: Result, history: History) -> bool:
         return False
     if any(op.is_final or op.input[0] == FINAL_READ for op in history.operations):
         return False
-
-    from linearizability.models.kafka.anomalies import LOST, UNSEEN  # imported late: few runs are truncated
 
     return result.model == "eventual-counter" or result.anomalies.keys() <= {LOST, UNSEEN}
 

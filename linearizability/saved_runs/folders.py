@@ -12,12 +12,10 @@ import os
 import re
 from pathlib import Path, PureWindowsPath
 from stat import S_ISREG
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from datetime import datetime
 
 from linearizability.history import HistoryError
-
-if TYPE_CHECKING:
-    from datetime import datetime
 
 LATEST = "latest"
 LINKS = (LATEST, "current")
@@ -144,8 +142,6 @@ def _newest_run(store: Path) -> Path | None:
 
 
 def _start_time(folder: Path) -> datetime | None:
-    from datetime import datetime
-
     stamp = STAMP.match(folder.name)
     try:
         return datetime.fromisoformat(stamp[0]) if stamp else None

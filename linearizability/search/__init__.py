@@ -17,6 +17,7 @@ from linearizability.search.just_in_time import Furthest
 from linearizability.search.step_cache import Steps
 from linearizability.subclass_overrides import has_built_in_step
 from linearizability.verdict import Verdict
+lazy from linearizability.search.wing_gong import WingGong
 
 
 class Engine(Protocol):
@@ -63,8 +64,6 @@ EngineName: TypeAlias = Literal["just-in-time", "wing-gong-lowe"]
 
 
 def _wing_gong(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> Engine:
-    from linearizability.search.wing_gong import WingGong
-
     return WingGong(model, operations, limits)
 
 

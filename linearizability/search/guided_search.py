@@ -18,7 +18,7 @@ to try those members. Transactions that are not yet called follow the one that r
 from collections import ChainMap
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import Any, TypeAlias, cast
 
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
@@ -27,9 +27,7 @@ from linearizability.search.just_in_time import Furthest, Search
 from linearizability.search.timeline import Move, Trail
 from linearizability.subclass_overrides import accesses_of
 from linearizability.verdict import Verdict
-
-if TYPE_CHECKING:
-    from linearizability.search.read_sources import Transaction, Version
+lazy from linearizability.search.read_sources import Transaction, Version, predecessors, with_sources
 
 # The configurations that the plain search may visit, at first and per explained return, before it counts as slow.
 PATIENCE = 1_000
@@ -66,8 +64,6 @@ class GuidedSearch(Search):
         before = self.limits.configurations
         try:
             if self._stubborn is None:
-                from linearizability.search.read_sources import with_sources
-
                 self._stubborn = StubbornSearch(with_sources(model, self._prefix(), self.limits.tick), self.limits)
             has_ended = self._stubborn.run(moves)
         finally:
@@ -137,8 +133,6 @@ class StubbornSearch(Search):
     """Searches the transactions of ``with_sources``. A transaction's number is that of its return."""
 
     def __init__(self, transactions: Sequence[Transaction], limits: Limits) -> None:
-        from linearizability.search.read_sources import predecessors
-
         self._transactions = transactions
         self._predecessors = predecessors(transactions, limits.tick) or []
         operations = []

@@ -36,7 +36,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import OK, Operation
 from linearizability.limits import Limits
@@ -45,9 +45,7 @@ from linearizability.search.step_cache import Steps
 from linearizability.search.timeline import Configuration, Move, Timeline, Trail
 from linearizability.subclass_overrides import looks_ahead
 from linearizability.verdict import Verdict
-
-if TYPE_CHECKING:
-    from linearizability.search.dives import Dives
+lazy from linearizability.search.dives import Dives
 
 UNLIMITED_MOVES = 1 << 62
 """More moves than any search can make."""
@@ -353,8 +351,6 @@ class Search:
         if self._furthest is None or self.verdict is not Verdict.UNKNOWN:
             return 0
         if self._dives is None:
-            from linearizability.search.dives import Dives
-
             self._dives = Dives(self.timeline, self.steps, self._until, self._count_configuration)
 
         before = self.configurations

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+lazy from xml.etree import ElementTree
 
 from linearizability.verdict import Verdict
 
@@ -49,8 +50,6 @@ def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
 
 def junit_report(title: str, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> str:
     """Return JUnit XML with one test case for each check, and the notes as the output of the suite."""
-    from xml.etree import ElementTree  # every check imports this module, and few write a report
-
     totals = {
         "name": _printable(title),
         "tests": str(len(results)),

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import IO, TextIO
+lazy import threading
 
 DELAY_S = 1.0
 """A command that ends sooner shows nothing."""
@@ -75,8 +76,6 @@ def shown(stream: TextIO | None, prefix: str, started_s: float) -> Iterator[None
     if terminal is None:
         yield
         return
-
-    import threading
 
     line = _StatusLine(terminal, prefix, started_s)
     ended = threading.Event()

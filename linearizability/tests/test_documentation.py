@@ -183,5 +183,6 @@ def test_every_model_and_format_is_documented() -> None:
 def test_the_guide_names_the_module_of_each_built_in_class() -> None:
     table = PYTHON_PAGE.partition("| module in `linearizability.models` |")[2].partition("\n\n")[0]
     rows = [re.findall(r"`([\w.]+)`", row) for row in table.splitlines()[2:]]
-    documented = {f"models.{module}:{name}" for module, *classes in rows for name in classes}
-    assert documented == {*models.BUILT_IN.data.values(), *models.OTHER_GUARANTEES.data.values()}
+    documented = {f"linearizability.models.{module}:{name}" for module, *classes in rows for name in classes}
+    classes = map(models.built_in_class, models.BUILT_IN | models.OTHER_GUARANTEES)
+    assert documented == {f"{kind.__module__}:{kind.__name__}" for kind in classes}

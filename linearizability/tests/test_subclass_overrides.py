@@ -132,7 +132,7 @@ def test_a_log_subclass_is_not_followed_by_the_built_in_rules():
 
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_every_built_in_model_is_decorated_and_defines_its_partition(name):
-    model = BUILT_IN[name]()
+    model = BUILT_IN[name]()()
     assert has_built_in_partition(model)
     for wrapped in (model, Keyed(model, "key"), CopyingModel(model)):
         assert not overrides_rules(wrapped)

@@ -20,6 +20,7 @@ from decimal import Decimal
 from functools import partial
 from numbers import Integral, Rational
 from typing import Any
+lazy from zlib import crc32
 
 from linearizability.history import INITIAL, UNKNOWN, Operation, Unknown
 from linearizability.values.maps import MAP_TYPES
@@ -74,8 +75,6 @@ class Elided(str):
 
 def elide(text: str, kept: int) -> Elided:
     """Keep this many characters at each end of a text. Its length and a checksum tell it from similar ones."""
-    from zlib import crc32
-
     first = head(text, kept)
     last = tail(text, kept)
     if ", " in first[kept // 2 :] and ", " in last[: kept // 2]:  # a list: cut between elements, never in a number

@@ -12,6 +12,8 @@ from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.cli.common import CommandError, parse_size, status_line
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.demo_bug_names import IN_FILES
+lazy from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
+lazy from telegraft.model_checks.mutants.node import BUGS
 
 
 def chat_command(
@@ -30,8 +32,6 @@ def chat_command(
     Examples:
         telegraft model chat --size deep --seed 7
     """
-    from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
-
     with _injection(bug), status_line() as show:
         result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
 
@@ -46,7 +46,5 @@ def _injection(bug: str) -> AbstractContextManager[None]:
         return nullcontext()
     if bug not in IN_FILES:
         raise CommandError(f"unknown bug {bug!r}; expected one of {', '.join(IN_FILES)}")
-
-    from telegraft.model_checks.mutants.node import BUGS
 
     return injected(BUGS[bug])

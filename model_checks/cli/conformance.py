@@ -5,7 +5,7 @@ import os
 import time
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -26,9 +26,9 @@ from telegraft.model_checks.contracts.run import (
     table_rows,
     to_json,
 )
-
-if TYPE_CHECKING:
-    from telegraft.model_checks.conformance.traces.validation import Result
+lazy from telegraft.model_checks.conformance.edge_cover import models, report
+lazy from telegraft.model_checks.conformance.traces.reader import InvalidTraceFile
+lazy from telegraft.model_checks.conformance.traces.validation import Result, validate
 
 MAX_CHARACTERS = 400
 """Characters shown of a message or difference; ``--json`` has the full text."""
@@ -54,8 +54,6 @@ def cover_command(
         telegraft model cover
         telegraft model cover --model restarts --junit junit.xml
     """
-    from telegraft.model_checks.conformance.edge_cover import models, report
-
     if model == ["list"]:
         print_list({each.name: each.about for each in models.MODELS.values()}, as_json=as_json)
         return
@@ -123,9 +121,6 @@ def trace_command(
         raise typer.Exit(check_logs(files, source, constants, page, ci_reports, as_json=as_json))
     if constants is not None or page is not None:
         raise CommandError("--constants and --html require --model")
-
-    from telegraft.model_checks.conformance.traces.reader import InvalidTraceFile
-    from telegraft.model_checks.conformance.traces.validation import validate
 
     try:
         with status_line() as show:

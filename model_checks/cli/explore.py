@@ -7,11 +7,15 @@ from pathlib import Path as File
 from typing import Annotated
 
 import typer
+lazy import trio
 
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.cli.common import CommandError, parse_size
 from telegraft.model_checks.cli.saved_paths import ModelOption, find_model, read_path, running_model
 from telegraft.model_checks.model_source import load_model
+lazy from telegraft.model_checks.cli.state_browser.app import PortInUse, serve_browser
+lazy from telegraft.model_checks.cli.state_browser.page import url_for
+lazy from telegraft.model_checks.cli.state_browser.path_replay import StateBrowser
 
 DEFAULT_PORT = 8190
 
@@ -37,12 +41,6 @@ def explore_command(
         telegraft model explore --profile election
         telegraft model explore --path path.json
     """
-    import trio
-
-    from telegraft.model_checks.cli.state_browser.app import PortInUse, serve_browser
-    from telegraft.model_checks.cli.state_browser.page import url_for
-    from telegraft.model_checks.cli.state_browser.path_replay import StateBrowser
-
     if bool(profile) == (path is not None or source is not None):
         raise CommandError("give either --profile NAME or --path FILE, or --model MODEL.py for your own model")
 

@@ -13,6 +13,11 @@ from telegraft.model_checks.cli.common import CommandError
 from telegraft.model_checks.profiles import DEFAULT_PROFILES, PROFILES
 from telegraft.spec import raft
 from telegraft.spec.language import Disabled
+lazy from telegraft.model_checks.proof.model_refinement import check_model
+lazy from telegraft.model_checks.proof.prover import prove
+lazy from telegraft.spec.raft_protocol import theorems
+lazy from telegraft.spec.raft_protocol.actions import ACTIONS
+lazy from telegraft.spec.raft_protocol.notation import facts_of
 
 RAFT_PROFILES = tuple(name for name, profile in PROFILES.items() if profile.specification is raft)
 
@@ -67,10 +72,6 @@ def _proof() -> Part:
         typer.echo(f"checking only the refinement, because {missing}", err=True)
         return Part("proof", Verdict.UNKNOWN, missing)
 
-    from telegraft.model_checks.proof.prover import prove
-    from telegraft.spec.raft_protocol import theorems
-    from telegraft.spec.raft_protocol.notation import facts_of
-
     result = prove()
     if result.verdict != Verdict.VALID:
         return Part("proof", result.verdict, result.reason, result.counterexample)
@@ -79,9 +80,6 @@ def _proof() -> Part:
 
 
 def _refinement(chosen: Sequence[str] | None) -> Part:
-    from telegraft.model_checks.proof.model_refinement import check_model
-    from telegraft.spec.raft_protocol.actions import ACTIONS
-
     names = chosen or [name for name in DEFAULT_PROFILES if name in RAFT_PROFILES]
     steps = 0
     untaken = {action.__name__ for action in ACTIONS}

@@ -33,6 +33,7 @@ from telegraft.impl.runtime.log_config import queue_default_log
 from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_FILE
 from telegraft.state_machine import Refused
+lazy from telegraft.impl.embedded.asyncio_bridge import in_asyncio
 
 __all__ = [
     "MAX_REQUEST_ID_BYTES",
@@ -90,8 +91,6 @@ async def open_node(
 
     opening = run_node(machine, config, Environment(), bootstrap=bootstrap, join=join)
     if not trio.lowlevel.in_trio_task():
-        from telegraft.impl.embedded.asyncio_bridge import in_asyncio  # a trio program need not load asyncio
-
         opening = in_asyncio(opening)
     async with opening as node:
         yield node

@@ -34,6 +34,7 @@ from telegraft.harness.bench.framework import (
 from telegraft.harness.bench.histories.chat import chat_history
 from telegraft.harness.bench.histories.concurrent_clients import Shape, history
 from telegraft.harness.bench.histories.objects import COLLECTIONS, log_history
+lazy from linearizability.shared_output.line_plot import Line, log_axis, svg_file
 
 SHORT_HISTORY = 20_000
 """Histories up to this length are checked ``REPEATS`` times in one process."""
@@ -186,12 +187,6 @@ def measure_in_process(case: Case) -> tuple[float, int, int]:
 
 def plot(rows: Sequence[Row]) -> str:
     """Return an SVG plot of time per operation by history length. Raise ``ValueError`` if no series has two points."""
-    from linearizability.shared_output.line_plot import (  # here, to keep it out of the measured RSS
-        Line,
-        log_axis,
-        svg_file,
-    )
-
     lines = []
     for name, kind in PLOTTED.items():
         series = [row for row in rows if row.case._replace(operations=0) == kind]

@@ -13,6 +13,18 @@ from telegraft.harness.bench.cli.output import exit_on_error, log, show_figures
 from telegraft.harness.bench.framework import Figure, InputError
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_USAGE, print_warning
+lazy from linearizability import HistoryError
+lazy from telegraft.harness.bench.checker import (
+    lost_replies,
+    models,
+    parsing,
+    polylin,
+    porcupine,
+    scaling,
+    transactions,
+    violation_latency,
+    whole_command,
+)
 
 
 class CheckPart(enum.StrEnum):
@@ -78,19 +90,6 @@ def check_command(
         telegraft bench check --only command --baseline old/bin/telegraft
         telegraft bench check --only polylin --polylin ./polylin
     """
-    from linearizability import HistoryError
-    from telegraft.harness.bench.checker import (
-        lost_replies,
-        models,
-        parsing,
-        polylin,
-        porcupine,
-        scaling,
-        transactions,
-        violation_latency,
-        whole_command,
-    )
-
     require_folder(checkout, "--porcupine", f"It supplies only the test data. {porcupine.PROGRAM_HINT}")
     require_program(porcupine_program, "--porcupine-program", porcupine.PROGRAM_HINT)
     require_program(polylin_program, "--polylin", polylin.PROGRAM_HINT)

@@ -6,6 +6,8 @@ from pathlib import Path
 from telegraft.harness.bench.cli.options import Quick
 from telegraft.harness.bench.cli.output import exit_on_error, show_figures
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.bench import python_client
+lazy from telegraft.harness.cluster.fault_interface import NodeFailed
 
 
 def client_command(json: JsonOption = False, quick: Quick = False) -> None:
@@ -16,9 +18,6 @@ def client_command(json: JsonOption = False, quick: Quick = False) -> None:
     Examples:
         telegraft bench client --quick
     """
-    from telegraft.harness.bench import python_client
-    from telegraft.harness.cluster.fault_interface import NodeFailed
-
     with exit_on_error(NodeFailed), tempfile.TemporaryDirectory(prefix="telegraft-bench-") as folder:
         figures = python_client.figures(Path(folder), quick=quick)
     show_figures(figures, json, quick=quick)

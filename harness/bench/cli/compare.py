@@ -6,6 +6,8 @@ from typing import Annotated
 import typer
 
 from telegraft.harness.bench.cli.output import exit_on_error
+lazy from telegraft.harness.bench.load.report import comparison_table
+lazy from telegraft.harness.bench.load.results import read_report
 
 
 def compare_command(
@@ -17,9 +19,6 @@ def compare_command(
     Examples:
         telegraft bench compare a.json b.json
     """
-    from telegraft.harness.bench.load.report import comparison_table
-    from telegraft.harness.bench.load.results import read_report
-
     with exit_on_error():
         reports = read_report(before), read_report(after)
     comparison_table(*reports).print()

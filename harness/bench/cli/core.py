@@ -12,6 +12,11 @@ from telegraft.harness.bench.cli.output import exit_on_error, log, show_figures
 from telegraft.harness.bench.framework import Figure
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import print_warning
+lazy from telegraft.harness.bench import failover, raft_core, storage
+lazy from telegraft.harness.cluster.fault_interface import NodeFailed
+lazy from telegraft.impl.node.state_machine import SnapshotAbandoned
+lazy from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
+lazy from telegraft.impl.storage.errors import StorageError
 
 
 def core_command(
@@ -33,12 +38,6 @@ def core_command(
         telegraft bench core --dir /var/tmp
         telegraft bench core --quick --trials 0
     """
-    from telegraft.harness.bench import failover, raft_core, storage
-    from telegraft.harness.cluster.fault_interface import NodeFailed
-    from telegraft.impl.node.state_machine import SnapshotAbandoned
-    from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-    from telegraft.impl.storage.errors import StorageError
-
     if problem := slow_checksum_warning():
         print_warning(f"{problem}, which affects all log benchmarks: {SLOW_CHECKSUM_ADVICE}.")
     if trials is None:

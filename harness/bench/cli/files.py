@@ -7,6 +7,8 @@ import typer
 from telegraft.harness.bench.cli.options import Baseline, Directory, Rounds, Seconds, require_baseline, require_disk
 from telegraft.harness.bench.cli.output import exit_on_error, log, show_figures
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.bench import files
+lazy from telegraft.impl.client.errors import TelegraftError
 
 MAX_FILES_MIB = 2000
 """Just under the default quota."""
@@ -33,9 +35,6 @@ def files_command(
         telegraft bench files --mib 100 --rounds 2 --duration 5
         telegraft bench files --baseline old/bin/telegraft
     """
-    from telegraft.harness.bench import files
-    from telegraft.impl.client.errors import TelegraftError
-
     require_disk(directory)
     require_baseline(baseline)
     plan = files.Plan(mib=mib, rounds=rounds, seconds=seconds, baseline=baseline, directory=directory)

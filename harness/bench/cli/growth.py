@@ -5,6 +5,7 @@ import tempfile
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Annotated
+lazy from http.client import HTTPException
 
 import msgspec
 import typer
@@ -13,6 +14,7 @@ from telegraft.harness.bench.cli.options import Baseline, Directory, Quick, requ
 from telegraft.harness.bench.cli.output import exit_on_error, figures_document, show
 from telegraft.harness.bench.framework import Figure, Table, figure_table, summary
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.bench import growth
 
 
 def growth_command(
@@ -49,10 +51,6 @@ def growth_command(
         telegraft bench growth --messages 10000000 --minutes 40
         telegraft bench growth --baseline old/bin/telegraft
     """
-    from http.client import HTTPException
-
-    from telegraft.harness.bench import growth
-
     require_disk(directory)
     messages = messages or (2000 if quick else growth.TARGET_SIZE)
     plan = growth.Plan(

@@ -7,6 +7,7 @@ import typer
 from telegraft.harness.bench.cli.options import MAX_SECONDS, Baseline, Directory, Rounds, require_baseline, require_disk
 from telegraft.harness.bench.cli.output import exit_on_error, log, show_figures
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.bench import harness_rate
 
 
 def harness_command(
@@ -29,8 +30,6 @@ def harness_command(
         telegraft bench harness --system chat
         telegraft bench harness --baseline old/bin/telegraft
     """
-    from telegraft.harness.bench import harness_rate
-
     require_disk(directory)
     require_baseline(baseline)
     systems = system.split(",")

@@ -5,7 +5,7 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import msgspec
 import typer
@@ -29,9 +29,14 @@ from telegraft.harness.bench.cli.output import ProgressLine, exit_on_error, log,
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_FAILED
-
-if TYPE_CHECKING:
-    from telegraft.harness.verdict.checker_process import HistoryCheck
+lazy from linearizability.shared_output.html_document import write_atomically
+lazy from telegraft.harness.bench.load import registry, report, results, runner
+lazy from telegraft.harness.bench.load.cluster import Deployment, deployed, parse_url, temporary_authority
+lazy from telegraft.harness.bench.load.runner import run_checked_load
+lazy from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
+lazy from telegraft.harness.verdict.checker_process import HistoryCheck
+lazy from telegraft.impl.cli.options import node_urls
+lazy from telegraft.impl.transport.tls.errors import CertificateUnusable
 
 
 def load_command(
@@ -125,12 +130,6 @@ def load_command(
         telegraft bench load --workload send:1 --tls-cost --rounds 5
         telegraft bench load --check --html load.html --json > a.json
     """
-    from linearizability.shared_output.html_document import write_atomically
-    from telegraft.harness.bench.load import registry, report, results, runner
-    from telegraft.harness.bench.load.cluster import Deployment, deployed, temporary_authority
-    from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
-    from telegraft.impl.transport.tls.errors import CertificateUnusable
-
     loads = parse_loads(workload, clients, rate, registry.WORKLOADS)
     if cluster:
         cluster = parse_cluster(cluster)
@@ -184,9 +183,6 @@ def load_command(
 
 def parse_cluster(values: list[str]) -> list[str]:
     """Return the URLs in the values of ``--cluster``. Raises ``BadParameter``."""
-    from telegraft.harness.bench.load.cluster import parse_url
-    from telegraft.impl.cli.options import node_urls
-
     urls = node_urls(values)
     try:
         for url in urls:
@@ -198,8 +194,6 @@ def parse_cluster(values: list[str]) -> list[str]:
 
 def check_short_load(urls: Sequence[str]) -> HistoryCheck:
     """Run a short load and check its history. If the history is not valid, keep the file and print its path."""
-    from telegraft.harness.bench.load.runner import run_checked_load
-
     with tempfile.NamedTemporaryFile(prefix="telegraft-load-", suffix=".jsonl", delete=False) as file:
         history = Path(file.name)
     judgement = run_checked_load(urls, history)

@@ -9,6 +9,7 @@ from telegraft.harness.bench.cli.options import Quick
 from telegraft.harness.bench.cli.output import exit_on_error, log, show_figures
 from telegraft.harness.bench.framework import InputError
 from telegraft.impl.cli.options import JsonOption
+lazy from telegraft.harness.bench import explorer
 
 
 def model_command(
@@ -27,8 +28,6 @@ def model_command(
         telegraft bench model --quick
         telegraft bench model --tlc tla2tools.jar --raft-tla raft.tla
     """
-    from telegraft.harness.bench import explorer
-
     for file, option in ((tlc, "--tlc"), (raft_tla, "--raft-tla")):
         if file is not None and not file.is_file():
             raise typer.BadParameter(f"{file} is not a file.\n{explorer.INSTALL_HINT}", param_hint=option)

@@ -2,16 +2,14 @@
 
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from telegraft.harness.bench.cli.output import exit_on_error
 from telegraft.impl.runtime.output import print_warning
-
-if TYPE_CHECKING:
-    from telegraft.harness.bench.load.results import Load
-
+lazy from telegraft.harness.bench.load.cluster import tmpfs_warning, version_of
+lazy from telegraft.harness.bench.load.results import Load
 
 MAX_TRIALS = 1000
 MAX_SECONDS = 3600.0
@@ -53,8 +51,6 @@ def require_folder(folder: Path | None, option: str, hint: str = "Choose an exis
 
 def require_baseline(program: Path | None) -> None:
     """Exit with a usage error if ``--baseline`` is not a ``telegraft`` command."""
-    from telegraft.harness.bench.load.cluster import version_of
-
     if program is not None:
         with exit_on_error():
             version_of(program)
@@ -62,8 +58,6 @@ def require_baseline(program: Path | None) -> None:
 
 def require_disk(directory: Path | None) -> None:
     """Raise ``BadParameter`` if ``--dir`` is not a folder, and warn if it is in memory."""
-    from telegraft.harness.bench.load.cluster import tmpfs_warning
-
     require_folder(directory, "--dir")
     if warning := tmpfs_warning(directory):
         print_warning(warning)
@@ -71,8 +65,6 @@ def require_disk(directory: Path | None) -> None:
 
 def parse_loads(workloads: str, clients: str, rate: float, known: Collection[str]) -> list[Load]:
     """Return every combination of the comma-separated workloads and client counts. Raises ``BadParameter``."""
-    from telegraft.harness.bench.load.results import Load
-
     counts = parse_clients(clients)
     loads = []
     for item in workloads.split(","):

@@ -4,18 +4,16 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import typer
 
 from telegraft.harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
 from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error
-
-if TYPE_CHECKING:
-    from telegraft.harness.bench.load.generator import Stats
-    from telegraft.harness.bench.load.results import Load, LoadRun, Report
-
+lazy from telegraft.harness.bench.load import report, targets
+lazy from telegraft.harness.bench.load.generator import Stats
+lazy from telegraft.harness.bench.load.results import Load, LoadRun, Report, load_label
 
 PROGRESS_S = 0.5
 
@@ -54,8 +52,6 @@ def show_figures(figures: Sequence[Figure], as_json: bool, **more: Any) -> None:
 
 def show_loads(measured: Report, as_json: bool, fields: dict[str, Any]) -> None:
     """Print the medians of all systems, or else ``fields`` as JSON, and the comparisons with their targets."""
-    from telegraft.harness.bench.load import report, targets
-
     figures = targets.figures(measured.systems)
     if as_json:
         show_figures(figures, as_json, **fields)
@@ -91,7 +87,5 @@ class ProgressLine:
         return run
 
     def _print(self, system: str, load: Load, text: str) -> None:
-        from telegraft.harness.bench.load.results import load_label
-
         erase = "\r\x1b[K" if self._is_terminal else ""
         print(f"{erase}{system}, {load_label(load)}: {text}", end="", file=sys.stderr, flush=True)

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import msgspec
 import typer
@@ -26,11 +26,10 @@ from telegraft.harness.bench.cli.output import ProgressLine, exit_on_error, log,
 from telegraft.harness.bench.framework import InputError
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_FAILED
-
-if TYPE_CHECKING:
-    from telegraft.harness.bench.distance.measurements import Plan
-    from telegraft.harness.cluster.network.wire import Distance
-
+lazy from telegraft.harness.bench.distance import comparison, measurements
+lazy from telegraft.harness.bench.distance.measurements import Plan
+lazy from telegraft.harness.bench.load import results, runner, system_comparison
+lazy from telegraft.harness.cluster.network.wire import Distance
 
 MAX_ROUND_TRIP_MS = 2000
 MAX_BANDWIDTH_MBIT = 10_000
@@ -83,9 +82,6 @@ def peers_command(
         telegraft bench peers --round-trip 2,30,150 --rounds 1
         telegraft bench peers --bandwidth 5,20 --workload snapshot
     """
-    from telegraft.harness.bench.distance import measurements
-    from telegraft.harness.bench.load import results, runner, system_comparison
-
     if round_trip is not None or bandwidth is not None:
         distances = parse_distances(round_trip, bandwidth)
         if tls:
@@ -121,15 +117,12 @@ def compare_at_distances(
     distances: Sequence[Distance], plan: Plan, rounds: int, baseline: Path | None, *, as_json: bool
 ) -> None:
     """Print a table for each distance, or all rows as JSON. Exit with an error if a measurement has failed."""
-    from telegraft.harness.bench.distance import comparison
-    from telegraft.harness.bench.load.system_comparison import find_etcd
-
     require_disk(plan.directory)
     require_baseline(baseline)
     with exit_on_error():
         if sys.platform != "linux":
             raise InputError("--round-trip and --bandwidth need Linux")
-        systems = comparison.subjects(find_etcd(), baseline)
+        systems = comparison.subjects(system_comparison.find_etcd(), baseline)
         tables = {at: comparison.compare(at, comparison.run_turns(systems, at, plan, rounds, log)) for at in distances}
 
     rows = [row for table in tables.values() for row in table]
@@ -149,7 +142,6 @@ def is_given(context: typer.Context, parameter: str) -> bool:
 
 def parse_distances(round_trips: str | None, bandwidths: str | None) -> list[Distance]:
     """Return every combination of the comma-separated round trips and bandwidths. Raises ``BadParameter``."""
-    from telegraft.harness.cluster.network.wire import Distance
 
     def numbers(text: str | None, highest: int, option: str) -> list[float]:
         if text is None:

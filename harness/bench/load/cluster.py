@@ -8,7 +8,7 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import httpx2
@@ -28,9 +28,7 @@ from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.client.http.connections import CA_VARIABLE, client_tls_context, open_http
 from telegraft.impl.client.operator import NodeApi
 from telegraft.impl.node.service import NodeStatus
-
-if TYPE_CHECKING:
-    from telegraft.impl.cli.certificates import Authority
+lazy from telegraft.impl.cli.certificates import Authority
 
 RESPONSE_TIMEOUT_S = 5.0
 READY_TIMEOUT_S = 30.0
@@ -217,8 +215,6 @@ def tmpfs_warning(directory: Path | None) -> str:
 @contextmanager
 def temporary_authority(nodes: int) -> Iterator[Authority]:
     """Create a CA with certificates for this many nodes. This process and its children trust it in the block."""
-    from telegraft.impl.cli.certificates import Authority  # cryptography is slow to import
-
     previous = os.environ.get(CA_VARIABLE)
     with tempfile.TemporaryDirectory(prefix="telegraft-certs-") as folder:
         authority = Authority(Path(folder), CLUSTER_NAME)
@@ -239,7 +235,7 @@ class Deployment(NamedTuple):
     nodes: int
     directory: Path | None  # in which its folder is created
     program: Sequence[str] = THIS_RELEASE
-    authority: Authority | None = None  # set for TLS with clients and between the nodes
+    authority: "Authority | None" = None  # set for TLS with clients and between the nodes
     options: Mapping[str, Any] = {}  # of every node
 
 

@@ -15,7 +15,6 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 import trio
@@ -44,9 +43,7 @@ from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.adapters.etcd import Etcd
 from telegraft.harness.systems.system import Site
 from telegraft.impl.runtime.extras import install_hint
-
-if TYPE_CHECKING:
-    from telegraft.impl.cli.certificates import Authority
+lazy from telegraft.impl.cli.certificates import Authority
 
 NODES = 3
 

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+lazy import re
 
 import pytest
 from typer.testing import CliRunner
@@ -38,8 +39,6 @@ def test_the_model_has_no_history_and_bounds() -> None:
 
 @pytest.mark.parametrize("edit", explorer.EDITS, ids=lambda edit: edit[0])
 def test_another_file_is_refused(edit: tuple[str, str, str]) -> None:
-    import re
-
     other = re.sub(edit[1], "", SKETCH, flags=re.MULTILINE | re.DOTALL)
     with pytest.raises(InputError):
         bounded_model(other)

@@ -31,6 +31,7 @@ from telegraft.harness.chat.oracle.state import State
 from telegraft.harness.chat.oracle.step import successors
 from telegraft.harness.chat.oracle.wording import Anomaly, describe_call
 from telegraft.harness.chat.replay.run_files import RECORDING_MARK
+lazy from telegraft.harness.chat.replay.run_check import check_run
 
 
 @built_in
@@ -82,8 +83,6 @@ class ChatModel(Model[State]):
         mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
         if not isinstance(mark, dict):
             return result if self.accepts_excuses or is_from_release_without_log(history) else unless_excused(result)
-        from telegraft.harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
-
         return check_run(model, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:

@@ -13,13 +13,11 @@ from typer.testing import CliRunner
 from telegraft.harness import one_run
 from telegraft.harness.chat.day.params import DayParams
 from telegraft.harness.chat.day.run import DayRun
-from telegraft.harness.chat.demo import guest_chat
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
-from telegraft.harness.cli import demo, register, replay, run
+from telegraft.harness.cli import demo, execution, register, replay, run
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import DEFAULT_FAULTS
-from telegraft.harness.report import summary
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -116,7 +114,7 @@ def test_ctrl_c_after_the_verdict_is_not_a_failure(tmp_path, monkeypatch):
             signal.raise_signal(signal.SIGINT)
             await trio.sleep_forever()
 
-    monkeypatch.setattr(guest_chat, "restart_for_guests", restart_for_guests)
+    monkeypatch.setattr(demo, "restart_for_guests", restart_for_guests)
     demo._restart_for_guests(tmp_path)
 
 
@@ -145,7 +143,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
         def __init__(self, *_: Any) -> None:
             raise OSError("the disk is full")
 
-    monkeypatch.setattr(one_run, "run_class", lambda params: Unwritable)
+    monkeypatch.setattr(execution, "run_class", lambda params: Unwritable)
     params = ChatParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])
@@ -213,8 +211,8 @@ def test_wrapping_puts_no_command_of_github_actions_at_the_start_of_a_line(monke
         console.print("x" * (console.width - 1), "::error::of an action")
 
     outcome = Mock(exit_code=0, result=Mock(verdict="valid", replay=""))
-    monkeypatch.setattr(one_run, "run", AsyncMock(return_value=outcome))
-    monkeypatch.setattr(summary, "show", show)
+    monkeypatch.setattr(execution, "run", AsyncMock(return_value=outcome))
+    monkeypatch.setattr(execution, "show", show)
     for name in ("details_text", "headline_text"):
-        monkeypatch.setattr(summary, name, Mock(return_value=""))
+        monkeypatch.setattr(execution, name, Mock(return_value=""))
     assert runner.invoke(app, ["harness", "run"]).stdout.splitlines()[1:] == ["\\::error::of an action"]

@@ -19,6 +19,7 @@ from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.code_coverage import instrument_imports, reached_so_far
 from telegraft.harness.simulation.service.loading import BUILT_IN
 from telegraft.harness.workloads.subscriber_behavior import Behavior
+lazy from telegraft.harness.simulation.plans.run import run_plan, scratch_folder
 
 WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
 """Imports what most plans need. With this seed, that includes the transport of httpx2."""
@@ -50,8 +51,6 @@ def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDB
 
 def warm_up() -> None:
     """Run a small plan in the fork server, so that its children inherit loaded modules and filled caches."""
-    from telegraft.harness.simulation.plans.run import run_plan
-
     # Try the plan in a child first, because a bug in the code under test could hang the server.
     trial = run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
     if isinstance(trial, Outcome) and trial.failure is None:
@@ -75,8 +74,6 @@ def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome 
     Exceeding the CPU limit counts as a "busy-loop" failure. The process is killed early if standard input or one of the
     connections in ``callers`` closes.
     """
-    from telegraft.harness.simulation.plans.run import run_plan, scratch_folder
-
     with scratch_folder() as scratch:
         stack = Path(scratch) / "stack.txt"
 

@@ -8,16 +8,13 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
 
 import trio
 
 from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Fault
-
-if TYPE_CHECKING:
-    from telegraft.harness.simulation.cluster.supervisor import Supervisor
+lazy from telegraft.harness.simulation.cluster.supervisor import Supervisor
 
 WRITES = ("write",)
 SYNCS = ("sync", "sync_directory")
@@ -30,7 +27,7 @@ class Injection:
 
     fault: Fault
     cluster: SimulatedCluster
-    supervisor: Supervisor
+    supervisor: "Supervisor"
     journal: Journal
     target: Machine
     random: Random

@@ -4,11 +4,10 @@ import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from random import Random
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    from linearizability.model import Model
-    from telegraft.impl.node.service import Consistency
+lazy from linearizability.model import Model
+lazy from telegraft.impl.node.service import Consistency
 
 
 class Client(Protocol):
@@ -48,7 +47,7 @@ class Service:
     _: KW_ONLY
     invariants: Sequence[Callable[[Any], object]] = ()
     """Functions that get the state machine after each command, and assert or return whether it is correct."""
-    model: Model[Any] | str | None = None
+    model: "Model[Any] | str | None" = None
     """A ``linearizability.Model``, or the name of a built-in one, against which the clients' history is checked."""
     upgrade: Callable[[], Any] | None = None
     """Like ``machine``, for the next version. Each run then has a rolling upgrade."""

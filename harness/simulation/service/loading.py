@@ -16,6 +16,7 @@ from telegraft.harness.simulation.service.attributes import variables_of
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described
 from telegraft.impl.embedded.machine import DIGEST_ADVICE, has_digest
+lazy from telegraft.harness.simulation.service.built_in import SERVICE
 
 BUILT_IN = "built-in"
 
@@ -31,8 +32,6 @@ def split_reference(reference: str) -> tuple[str, str]:
 def load_service(reference: str) -> Service:
     """Run the file of a service, and return the service. Raises ``ServiceUnusable``."""
     if reference == BUILT_IN:
-        from telegraft.harness.simulation.service.built_in import SERVICE
-
         return SERVICE
 
     file, name = split_reference(reference)

@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
+lazy import pymysql
+
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.adapters import executables, galera_node, galera_transfer, sql
 from telegraft.harness.systems.adapters.initialized_node import InitializedNode
@@ -206,8 +208,6 @@ def _write_transfer_script(site: Site) -> None:
 
 
 def _connect(host: str, port: int, database: str | None = None) -> Any:
-    import pymysql
-
     return pymysql.connect(
         host=host,
         port=port,

@@ -22,6 +22,17 @@ from contextlib import closing, suppress
 from functools import cache
 from typing import Any, ClassVar
 
+lazy import nats
+lazy from nats.errors import Error, NoRespondersError
+lazy from nats.js.api import KeyValueConfig
+lazy from nats.js.errors import (
+    APIError,
+    KeyNotFoundError,
+    KeyWrongLastSequenceError,
+    NoStreamResponseError,
+    NotFoundError,
+)
+
 from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.system import HOST, NotDone, Site, System
 from telegraft.impl.runtime.extras import missing_extra
@@ -96,8 +107,6 @@ cluster {{
 
     def _replicas(self, connection: Connection) -> list[Any] | None:
         """Return the follower replicas of the stream that stores the data, or None if it does not exist."""
-        from nats.js.errors import NotFoundError
-
         try:
             cluster = connection.run(connection.stream.stream_info(self._stream_name)).cluster
         except NotFoundError:
@@ -114,9 +123,6 @@ cluster {{
         return None
 
     def set_up(self, sites: Mapping[int, Site]) -> None:
-        from nats.js.api import KeyValueConfig
-        from nats.js.errors import APIError
-
         self._nodes = len(sites)
         config = KeyValueConfig(bucket=BUCKET, replicas=len(sites), direct=self.is_on("direct-reads"))
         with closing(Connection(sites[min(sites)].bind["client"])) as connection:
@@ -147,9 +153,6 @@ cluster {{
         connection.close()
 
     def ask(self, connection: Connection, f: str, key: str, value: Any) -> Any:
-        from nats.errors import NoRespondersError
-        from nats.js.errors import NoStreamResponseError
-
         confirms = not (self.is_on("leader-reads") or self.is_on("direct-reads"))
         try:
             if f == "add":
@@ -183,8 +186,6 @@ cluster {{
 
 
 async def _ensure_stream(connection: Connection, replicas: int) -> None:
-    from nats.js.errors import NotFoundError
-
     try:
         await connection.stream.stream_info(STREAM)
     except NotFoundError:
@@ -211,8 +212,6 @@ async def _read_set(connection: Connection, subject: str) -> list[bytes]:
 
 def _read(connection: Connection, key: str) -> tuple[str, int]:
     """Return the value and its revision, which is 0 for a missing key."""
-    from nats.js.errors import KeyNotFoundError
-
     try:
         entry = connection.run(connection.bucket.get(key))
     except KeyNotFoundError as error:
@@ -224,8 +223,6 @@ def _read(connection: Connection, key: str) -> tuple[str, int]:
 
 def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, confirms: bool) -> str:
     """Return the key's current value. If ``changes`` maps that value to a new one, atomically store the new one."""
-    from nats.js.errors import KeyWrongLastSequenceError
-
     while True:
         text, revision = _read(connection, key)
         if text not in changes and not confirms:
@@ -241,8 +238,6 @@ class Connection:
     """A blocking wrapper for a nats-py connection. All instances share one asyncio loop in a thread."""
 
     def __init__(self, port: int, request_timeout_s: float = TIMEOUT_S) -> None:
-        import nats
-
         options: dict[str, Any] = {
             "allow_reconnect": False,
             "connect_timeout": CONNECT_TIMEOUT_S,
@@ -271,8 +266,6 @@ async def _ignore_error(error: Exception) -> None:
 
 def _log_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Drop the errors of calls that have timed out: nats-py turns a cancellation into an error, which nobody awaits."""
-    from nats.errors import Error
-
     if not isinstance(context.get("exception"), Error):
         loop.default_exception_handler(context)
 

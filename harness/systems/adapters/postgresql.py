@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import trio
+lazy import psycopg
 
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.adapters import executables, sql
@@ -268,8 +269,6 @@ def switch_user_command(folder: Path | None = None, end_signal: str = "KILL") ->
 
 def _connect(port: int, takes: str = "any") -> Any:
     """Open a connection. Pass ``takes="read-write"`` to reject standbys."""
-    import psycopg
-
     return psycopg.connect(
         host=HOST,
         port=port,

@@ -16,6 +16,9 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+lazy from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException, replicated  # from --library, if given
+lazy from pysyncobj.version import VERSION
+
 COMMAND_TIMEOUT_S = 60.0
 """The longest timeout that a client can have. It ends the threads that wait for commands that the library dropped."""
 
@@ -47,7 +50,6 @@ def execute(data: dict[str, Any], model: str, f: str, key: str, value: Any) -> A
 
 def start_node(given: argparse.Namespace) -> Handler:
     """Start the library's node, and return the function that responds to a request."""
-    from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException, replicated  # after --library
 
     class Store(SyncObj):  # type: ignore[misc]  # PySyncObj has no types
         def __init__(self) -> None:
@@ -112,8 +114,6 @@ def main() -> None:
     if given.library:
         sys.path.insert(0, given.library)
     if given.version:
-        from pysyncobj.version import VERSION
-
         print(VERSION)
         return
     if JOURNAL.exists():

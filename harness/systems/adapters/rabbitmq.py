@@ -25,6 +25,7 @@ from typing import Any, ClassVar
 
 import httpx2
 import trio
+lazy import amqp
 
 from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.system import HOST, NotDone, Site, System
@@ -207,8 +208,6 @@ class RabbitMQ(System):
         self._queues.clear()
 
     def connect(self, site: Site) -> Any:
-        import amqp
-
         connection = amqp.Connection(
             f"{HOST}:{site.advertise['client']}", USER, USER, connect_timeout=CONNECT_TIMEOUT_S, read_timeout=TIMEOUT_S
         )
@@ -233,8 +232,6 @@ class RabbitMQ(System):
                 return self._take(channel, key)
         except Exception as error:  # nothing is sent yet, or nothing is taken
             raise NotDone(str(error) or type(error).__name__) from error
-        import amqp
-
         message = amqp.Message(str(value), delivery_mode=PERSISTENT)
         channel.basic_publish_confirm(message, routing_key=key, mandatory=True, confirm_timeout=TIMEOUT_S)
         return None

@@ -9,6 +9,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, ClassVar
 
+lazy import redis
+lazy from redis.backoff import NoBackoff
+lazy from redis.retry import Retry
+
 from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.system import HOST, NotDone, Site, System
 from telegraft.impl.runtime.extras import missing_extra
@@ -117,8 +121,6 @@ class Redis(System):
         connection.close()
 
     def ask(self, connection: Any, f: str, key: str, value: Any) -> Any:
-        import redis
-
         try:
             if self.model == "set":
                 if f == "read":
@@ -154,10 +156,6 @@ class Valkey(Redis):
 
 def _open_client(port: int, timeout_s: float) -> Any:
     """Open a connection without retries, since a retried write could be applied after its call has ended."""
-    import redis
-    from redis.backoff import NoBackoff
-    from redis.retry import Retry
-
     return redis.Redis(
         HOST,
         port,

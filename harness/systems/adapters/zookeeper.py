@@ -9,6 +9,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
+lazy from kazoo.client import KazooClient
+lazy from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
+
 from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.system import HOST, NotDone, Site, System
 from telegraft.impl.runtime.extras import missing_extra
@@ -64,8 +67,6 @@ class ZooKeeper(System):
         return next((node for node, site in sites.items() if _status(site).get("Mode") in LEADING_MODES), None)
 
     def connect(self, site: Site) -> Any:
-        from kazoo.client import KazooClient
-
         address = f"{HOST}:{site.advertise['client']}"
         connection = KazooClient(address, timeout=SESSION_TIMEOUT_S)
         try:
@@ -96,8 +97,6 @@ class ZooKeeper(System):
 
     def _read(self, connection: Any, path: str) -> tuple[str, int | None]:
         """Return the value and its version, which is None for a missing znode."""
-        from kazoo.exceptions import NoNodeError
-
         if not self.is_on("plain-reads"):
             connection.sync_async(path).get(timeout=TIMEOUT_S)
         try:
@@ -107,8 +106,6 @@ class ZooKeeper(System):
         return text.decode(), state.version
 
     def _write(self, connection: Any, path: str, text: str) -> None:
-        from kazoo.exceptions import NodeExistsError, NoNodeError
-
         try:
             connection.set_async(path, text.encode()).get(timeout=TIMEOUT_S)
         except NoNodeError:
@@ -118,8 +115,6 @@ class ZooKeeper(System):
                 connection.set_async(path, text.encode()).get(timeout=TIMEOUT_S)
 
     def _compare_and_set(self, connection: Any, path: str, old: str, new: str) -> bool:
-        from kazoo.exceptions import BadVersionError, NodeExistsError
-
         while True:
             text, version = self._read(connection, path)
             if text != old:

@@ -9,7 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from _hashlib import HASH
 
 import trio
 
@@ -20,9 +21,6 @@ from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.cluster.reaper import DAEMON_NOTE
 from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.impl.runtime.processes.supervisor import Process
-
-if TYPE_CHECKING:
-    from _hashlib import HASH
 
 KEPT_BYTES = 16 * 1024
 """Of the beginning and of the end of each stream. The manual states it."""
@@ -69,7 +67,7 @@ class Output:
     _all_newlines: int = 0
     _ends_within_line: bool = False
     _sum_of_lines: int = 0
-    _open_line: HASH = field(default_factory=sha256, compare=False)  # of the line that has not ended yet
+    _open_line: "HASH" = field(default_factory=sha256, compare=False)  # of the line that has not ended yet
 
     def add(self, chunk: bytes) -> None:
         *ended, rest = chunk.split(b"\n")

@@ -5,12 +5,11 @@ import sys
 from contextlib import redirect_stdout
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from telegraft.harness.systems.service.variables import substitute
-
-if TYPE_CHECKING:
-    from telegraft.model_checks.conformance.program_logs.model import LogModel
+lazy from telegraft.model_checks.conformance.program_logs.model import LogModel
+lazy from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
+lazy from telegraft.model_checks.model_source import load_model
 
 
 def protocol_path(written: str, folder: Path) -> Path:
@@ -20,10 +19,6 @@ def protocol_path(written: str, folder: Path) -> Path:
 
 def load_protocol(path: Path) -> LogModel:
     """Raises ``ExplorerError``, and whatever the model's functions raise."""
-    # Most runs have no protocol, and need not import the model checker.
-    from telegraft.model_checks.conformance.program_logs.model import LogModel
-    from telegraft.model_checks.model_source import load_model
-
     return LogModel(load_model(path))
 
 
@@ -36,8 +31,6 @@ def why_unusable(path: Path) -> str:
 
 @lru_cache(maxsize=1)  # a run reads its TOML file many times
 def _try_model(path: Path, modified_ns: int) -> str:
-    from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
-
     try:
         with redirect_stdout(sys.stderr):  # the model may print
             load_protocol(path)

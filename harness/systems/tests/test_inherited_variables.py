@@ -33,7 +33,8 @@ def params_of(file, text):
 
 @pytest.fixture(autouse=True)
 def any_machine(monkeypatch):
-    monkeypatch.setattr("telegraft.harness.cluster.machines.private_network.describe_obstacle", lambda: "")
+    for module in ("systems.registry", "run.run_setup"):
+        monkeypatch.setattr(f"telegraft.harness.{module}.describe_obstacle", lambda: "")
 
 
 @pytest.mark.parametrize(("name", "text"), [("store.toml", FILE), ("store.py", ADAPTER)], ids=["file", "adapter"])

@@ -51,6 +51,7 @@ from telegraft.impl.chat.commands.replies import ChatCreated, Message, Messages
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client import errors
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+lazy from telegraft.harness.cluster.network.ports import free_ports
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 
@@ -471,8 +472,6 @@ sys.stdin.read()
 
 @pytest.mark.long
 async def test_a_partition_cuts_the_node_that_dials_and_no_other():
-    from telegraft.harness.cluster.network.ports import free_ports
-
     real, advertised = free_ports(2)
     sites = {1: Site(1, Path(), {"p": real}, {"p": advertised}), 2: Site(2, Path(), {}, {})}
     sites[2].bind, sites[2].advertise = {"p": free_ports(1)[0]}, {"p": free_ports(1)[0]}

@@ -27,7 +27,7 @@ def verify(monkeypatch, tmp_path):
 
     def run(*options, stages=None):
         if stages is not None:
-            monkeypatch.setattr(checks, "stages", lambda **_: stages)
+            monkeypatch.setattr("telegraft.harness.cli.verify.stages", lambda **_: stages)
         return CliRunner().invoke(app, ["verify", "--out", str(tmp_path), *map(str, options)])
 
     return run

@@ -16,6 +16,8 @@ from functools import cache
 from typing import Any, Final, TypeAlias
 
 import trio
+lazy from argon2 import PasswordHasher, Type  # takes 10 ms, and most nodes never need it
+lazy from argon2.exceptions import Argon2Error, InvalidHashError
 
 from telegraft.impl.chat.text import normalize_password, password_forms
 from telegraft.impl.node import reasons
@@ -60,8 +62,6 @@ class Passwords:
 
 @cache
 def _hasher(cost: Cost = None):  # type: ignore[no-untyped-def]
-    from argon2 import PasswordHasher, Type  # takes 10 ms, and most nodes never need it
-
     time_cost, memory_kib = cost or (TIME_COST, MEMORY_KIB)
     return PasswordHasher(time_cost, memory_kib, PARALLELISM, type=Type.ID)
 
@@ -78,8 +78,6 @@ def _hash(password: str, salt: bytes, cost: Cost) -> str:
 
 def _verify(password: str, hashed: str, cost: Cost) -> bool:
     """Return whether any Unicode form of the password matches the hash. An empty hash takes equally long to fail."""
-    from argon2.exceptions import Argon2Error, InvalidHashError
-
     hasher = _hasher(cost)
     for form in password_forms(password):
         with suppress(Argon2Error, InvalidHashError):

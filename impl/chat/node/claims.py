@@ -15,7 +15,7 @@ import re
 import shlex
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -28,9 +28,7 @@ from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.storage.checksummed_file import read_if_exists, replace_file
 from telegraft.impl.storage.errors import DiskFull, disk_operation
 from telegraft.impl.storage.segments import sync_directory
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 POLL_S: Final = 1.0
 OFFER_TIMEOUT_S: Final = 5.0

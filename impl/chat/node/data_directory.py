@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import msgspec
 import structlog
@@ -50,9 +50,8 @@ from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_s
 from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.initialization import STATE_FILE
 from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_SUFFIX, copies_of
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine, Process
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine, Process, StateMachineProxy
+lazy from telegraft.impl.plugin.process import PluginProcess, ProcessFailed
 
 DATABASE = STATE_FILE
 
@@ -196,8 +195,6 @@ def open_configured(
     """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
         return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database, limits, connect))
-    from telegraft.impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
-
     path = Path(database)
     new_process = new_process or partial(Process, is_child=config.chat_process == "child")
     machine = StateMachineProxy(path, new_process(path), config.state_machine)
@@ -215,8 +212,6 @@ def open_configured(
 
 def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
     """Start the plug-in process. On failure, close the machine and raise ``ConfigError``."""
-    from telegraft.impl.plugin.process import PluginProcess, ProcessFailed  # deferred: rarely used
-
     machine.plugin = PluginProcess(program)
     try:
         machine.plugin.start()

@@ -5,7 +5,7 @@ still space for messages. The other nodes store the same data, and are assumed t
 """
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -19,9 +19,7 @@ from telegraft.impl.node.replication.futures import LeaderChanged
 from telegraft.impl.node.requests.request_routing import RequestKind
 from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
 from telegraft.impl.runtime.free_space import FreeBytes
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 RESERVED_BYTES: Final = 256 * 1024 * 1024
 """The disk space that files leave to messages, the -wal file and the search index."""

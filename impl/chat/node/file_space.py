@@ -4,7 +4,7 @@ All figures come from the stored data. So they cover every way in which a file c
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from telegraft.impl.chat.node.log_sizes import LogSize
 from telegraft.impl.chat.node.startup_check import abridged_bytes
@@ -14,9 +14,7 @@ from telegraft.impl.node.node import Node
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 FILES: Final = next(table for table in ADDED_TABLES if table.name == "files")
 

@@ -21,7 +21,7 @@ timestamps themselves instead of by log time, so that downtime counts.
 import math
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -36,9 +36,7 @@ from telegraft.impl.node.node import Node
 from telegraft.impl.node.replication.futures import LeaderChanged
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.raft.messages import NORMAL, Entry
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 CORRECTIONS_SINCE: Final = DECLARATIONS[CorrectClock].since
 

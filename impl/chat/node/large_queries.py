@@ -9,7 +9,7 @@ the disk is too full to commit, and it waits for other large queries.
 
 import sqlite3
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -22,9 +22,7 @@ from telegraft.impl.node import reasons
 from telegraft.impl.node.node import Node
 from telegraft.impl.node.service import Consistency, NotDone
 from telegraft.impl.node.threads.disk_io import RunBlocking
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 MAY_BE_LARGE: Final = commands_where(lambda declared: not declared.is_write and Reads.BOUNDED not in declared.reads)
 

@@ -4,7 +4,7 @@ The state knows the time only from its last entry. If a reply has a link that ha
 commits a no-op and asks again. The log thus still decides, and queries agree with registrations on every node.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from telegraft.impl.chat.commands import FindJoinLink, JoinLinks, JoinOffer, ListJoinLinks, Query, Reply, UseSession
 from telegraft.impl.chat.snowflake import EPOCH_MS
@@ -12,9 +12,7 @@ from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
 from telegraft.impl.node import reasons
 from telegraft.impl.node.node import Node
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 LINK_QUERIES: Final = frozenset({FindJoinLink, ListJoinLinks})
 

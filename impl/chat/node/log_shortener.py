@@ -14,7 +14,7 @@ discards the whole log before it. They then hold none, so only further removals 
 
 import sqlite3
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -27,9 +27,7 @@ from telegraft.impl.node.node import Node
 from telegraft.impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from telegraft.impl.runtime.event_loop import Wakeup
 from telegraft.impl.storage.codec import FRAME_HEADER_BYTES
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 LARGE_STATE_PAUSE_S: Final = 600.0
 """A state that was too large is measured again after this time. Deletions and expiry can shrink it."""

@@ -7,7 +7,7 @@ the option. The first administrator then needs a secret from a node's disk (``te
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 import structlog
@@ -20,9 +20,7 @@ from telegraft.impl.chat.rules.accounts import SESSIONLESS
 from telegraft.impl.node.node import Node
 from telegraft.impl.node.service import Consistency
 from telegraft.impl.raft.messages import Entry
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 Execute: TypeAlias = Callable[[Command, Consistency], Awaitable[Reply]]
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -21,9 +21,7 @@ from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.raft.messages import NORMAL
 from telegraft.impl.runtime.event_loop import Wakeup
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 HOUR_MS: Final = 3_600_000
 

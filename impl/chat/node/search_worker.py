@@ -2,7 +2,7 @@
 
 import sqlite3
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -15,9 +15,7 @@ from telegraft.impl.node import reasons
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.replication.applier import Applier
 from telegraft.impl.node.service import NotDone
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 MAX_PAUSE_S: Final = 600.0
 """The pause after a failed step doubles up to this."""

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from telegraft.impl.chat.commands import CustomDigests, ListCustomDigests
 from telegraft.impl.chat.recovery import replayed
@@ -17,9 +17,8 @@ from telegraft.impl.chat.store.logical_state import UnusableEntry
 from telegraft.impl.chat.store.snapshots import SnapshotUnusable
 from telegraft.impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, Replayed
 from telegraft.impl.raft.messages import Entry
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.plugin.process import PluginProcess
 
 STEP_INSTRUCTIONS: Final = 1_000_000
 """The SQLite instructions per step of a long statement, such as one that creates an index. Each step takes the GIL."""
@@ -59,8 +58,6 @@ def scratch_state(
     with ExitStack() as stack:
         plugin = None
         if program is not None:
-            from telegraft.impl.plugin.process import PluginProcess  # deferred: rarely used
-
             plugin = stack.enter_context(closing(PluginProcess(program)))  # its first command starts it
             plugin.on_request = on_request
         machine = stack.enter_context(

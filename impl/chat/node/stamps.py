@@ -9,7 +9,6 @@ The first leader after a restore draws new group bits, and later leaders keep th
 """
 
 from random import Random
-from typing import TYPE_CHECKING
 
 from telegraft.impl.chat.commands import (
     MAX_LINK_CHATS,
@@ -37,9 +36,7 @@ from telegraft.impl.chat.state_machine import writes_of
 from telegraft.impl.node import reasons
 from telegraft.impl.node.node import Node
 from telegraft.impl.node.service import NotDone
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 
 class Stamper:

@@ -36,6 +36,7 @@ from telegraft.impl.runtime.log_config import configure_logging
 from telegraft.impl.runtime.output import report_errors
 from telegraft.impl.runtime.sockets.accept import ACCEPT_RETRY_S
 from telegraft.impl.storage.initialization import STATE_FILE
+lazy from telegraft.impl.plugin.process import PluginProcess, ProcessFailed
 
 SOCKET_SUFFIX: Final = ".socket"
 """``chat.db.socket`` is where the process listens."""
@@ -177,8 +178,6 @@ class StateMachineServer:
         self.machine = self._machine_class.open(self._database, request.origin)
         self.machine.auto_checkpoint = False
         if request.program:
-            from telegraft.impl.plugin.process import PluginProcess, ProcessFailed  # few nodes have one
-
             self.machine.plugin = PluginProcess(Path(request.program))
             with suppress(ProcessFailed):  # the first command retries and reports the error
                 self.machine.plugin.start()

@@ -14,6 +14,7 @@ from telegraft.impl.chat.push.settings import PushSettings
 from telegraft.impl.chat.push.statistics import PushStatistics
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.runtime.push_hosts import Destination, destination_of
+lazy from telegraft.impl.chat.push.transport import HttpTransport, tls_context
 
 REQUESTS_PER_SERVICE: Final = 8
 """The requests to one entry of ``push_hosts`` that may be open at once."""
@@ -37,8 +38,6 @@ class Transport(Protocol):
 
 
 def _http_transports() -> Callable[[], Transport]:
-    from telegraft.impl.chat.push.transport import HttpTransport, tls_context  # other nodes need no HTTP client
-
     tls = tls_context()
     return lambda: HttpTransport(tls, REQUESTS_PER_SERVICE)
 

@@ -8,7 +8,7 @@ No write waits for the sender, and a node whose state has never had a subscripti
 import math
 from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 import trio
@@ -29,9 +29,7 @@ from telegraft.impl.node.service import NotDone
 from telegraft.impl.runtime.event_loop import next_turn
 from telegraft.impl.runtime.push_hosts import destination_of
 from telegraft.impl.runtime.steps import in_steps
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 PAGE: Final = 50
 """The subscriptions that are loaded or closed in one turn of the event loop."""

@@ -1,18 +1,16 @@
 """Loads what the push options name. A node imports the ``push`` extra only if they are set."""
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from telegraft.impl.runtime.config import ConfigError, NodeConfig, decode_text
 from telegraft.impl.runtime.extras import missing_for_push
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.push.keys import ServerKey
+lazy from telegraft.impl.chat.push.keys import ServerKey
 
 MAX_KEY_FILE_BYTES: Final = 64 * 1024
 
 
 class PushSettings(NamedTuple):
-    key: ServerKey
+    key: "ServerKey"
     hosts: tuple[str, ...]
 
 
@@ -23,8 +21,6 @@ def load_push_settings(config: NodeConfig) -> PushSettings | None:
         return None
     if missing := missing_for_push():
         raise ConfigError(f"push_key_file: {missing}")
-    from telegraft.impl.chat.push.keys import ServerKey
-
     remedy = "copy the key of the other nodes, or create the cluster's key with `telegraft push-key`"
     try:
         with path.open("rb") as file:

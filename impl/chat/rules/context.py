@@ -1,7 +1,7 @@
 """Defines the state that the command handlers work on, and the lookups that all of them share."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_args
+from typing import Final, Protocol, TypeAlias, TypeGuard, get_args
 
 import msgspec
 from sqlite_utils import Database
@@ -10,9 +10,7 @@ from telegraft.impl.chat.commands import Command, Reply, Transaction, WriteInSes
 from telegraft.impl.chat.store.cache import TableCache
 from telegraft.impl.chat.store.change_log import ChangeLog
 from telegraft.impl.chat.store.logical_state import Progress, storable
-
-if TYPE_CHECKING:
-    from telegraft.impl.plugin.process import PluginProcess  # few nodes have a plug-in
+lazy from telegraft.impl.plugin.process import PluginProcess
 
 
 class State(Protocol):
@@ -35,7 +33,7 @@ class State(Protocol):
     """The version of the rules for the write that is being applied; see ``commands.WriteInSteps``."""
     push_change_index: int
     """A hint for the push sender, which a rollback need not undo; see ``BaseStateMachine``."""
-    plugin: PluginProcess | None
+    plugin: "PluginProcess | None"
     """The process of the plug-in state machine, if this node has one."""
 
 

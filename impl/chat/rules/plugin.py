@@ -12,7 +12,7 @@ error; otherwise any client could stop all nodes.
 effects of recent commands in the table ``custom_digests``, which is not replicated.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -23,9 +23,7 @@ from telegraft.impl.chat.snowflake import EPOCH_MS
 from telegraft.impl.chat.store.database import update_user_version
 from telegraft.impl.chat.store.logical_state import Progress, UnusableEntry
 from telegraft.impl.plugin.rows import Rows
-
-if TYPE_CHECKING:
-    from telegraft.impl.plugin.process import Outcome, PluginProcess  # few nodes have a plug-in
+lazy from telegraft.impl.plugin.process import Outcome, PluginProcess, ProcessFailed, ProcessTimedOut
 
 ATTEMPTS: Final = 3
 """The number of attempts to apply one command."""
@@ -113,8 +111,6 @@ def call_plugin(
     Return the ``Rows`` through which the last attempt accessed the data, the outcome (None if every attempt failed),
     and the reason for the failure. With ``may_change``, the caller must have opened the savepoint ``custom``.
     """
-    from telegraft.impl.plugin.process import ProcessFailed, ProcessTimedOut
-
     connection = state.database.conn
     reason = ""
     for _ in range(ATTEMPTS if may_change else QUERY_ATTEMPTS):

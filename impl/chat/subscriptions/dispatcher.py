@@ -25,7 +25,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import trio
@@ -39,9 +39,7 @@ from telegraft.impl.chat.subscriptions.subscriber import RunQuery, SharedMessage
 from telegraft.impl.runtime.event_loop import Wakeup, next_turn
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.runtime.steps import in_steps
-
-if TYPE_CHECKING:
-    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+lazy from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 EVENT_BYTES: Final = 1024
 """The memory that a message takes besides its text."""

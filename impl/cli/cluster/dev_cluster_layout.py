@@ -30,6 +30,8 @@ from telegraft.impl.runtime.config import (
 from telegraft.impl.runtime.sockets.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from telegraft.impl.storage.disk import file_exists
 from telegraft.impl.storage.identity import IDENTITY_FILE
+lazy from telegraft.impl.cli.certificates import Authority, CannotCertify
+lazy from telegraft.impl.cli.push_key import create_key  # needs the extra
 
 HOST = "127.0.0.1"
 
@@ -108,8 +110,6 @@ def bootstrap(
 
 
 def _certify(folder: Path, nodes: int) -> None:
-    from telegraft.impl.cli.certificates import Authority, CannotCertify  # cryptography is slow to import
-
     try:
         authority = Authority(folder, CLUSTER)
         for node_id in range(1, nodes + 1):
@@ -121,8 +121,6 @@ def _certify(folder: Path, nodes: int) -> None:
 
 def enable_push(data_dir: Path, configs: Mapping[int, NodeConfig], contact: str) -> None:
     """Set the push options in every node's file, and create a key unless there is one. Raises ``ClusterError``."""
-    from telegraft.impl.cli.push_key import create_key  # needs the extra
-
     try:
         checked_contact(contact)
     except ValueError as error:

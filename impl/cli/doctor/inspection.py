@@ -53,6 +53,7 @@ from telegraft.impl.storage.repair.safety_copies import list_copies
 from telegraft.impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from telegraft.impl.storage.snapshots import PART_SUFFIX
 from telegraft.impl.storage.spare_copy import needs_repair
+lazy from telegraft.impl.cli.doctor.state_comparison import NotComparable, differences
 
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
 
@@ -401,8 +402,6 @@ def _holds(database: Path, condition: str) -> bool | None:
 
 
 def _compare_state(disk: RealDisk, directory: Path, program: Path | None, report: Report) -> None:
-    from telegraft.impl.cli.doctor.state_comparison import NotComparable, differences  # slow import, rarely needed
-
     assert report.identity is not None
     try:
         report.state_differences = found = differences(disk, directory, report.identity, program)

@@ -4,17 +4,21 @@ import json
 import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from urllib.parse import quote
 
 import typer
+lazy import msgspec
 
 from telegraft.impl.cli.help import Application, StrictCommand
 from telegraft.impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link, token
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
-
-if TYPE_CHECKING:
-    from telegraft.impl.client.operator import Json, NodeApi
+lazy from telegraft.impl.chat.commands import MAX_REMOVALS
+lazy from telegraft.impl.cli.messaging.user_client import check_user, open_client, report_failure
+lazy from telegraft.impl.client.errors import TelegraftError
+lazy from telegraft.impl.client.operator import Json, NodeApi, OperatorError
+lazy from telegraft.impl.ui.files import format_quota, format_size
 
 app = Application(command_class=StrictCommand, help="Show and free the space that the chat's files take.")
 
@@ -36,12 +40,6 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
     Examples:
         telegraft files usage
     """
-    import msgspec
-
-    from telegraft.impl.cli.messaging.user_client import check_user, open_client, report_failure
-    from telegraft.impl.client.errors import TelegraftError
-    from telegraft.impl.ui.files import format_quota, format_size
-
     try:
         check_user(username)
         with open_client(node_urls(cluster), username, timeout_s=None) as client:
@@ -152,10 +150,6 @@ def _chat_id(chat: str | None) -> str | None:
 
 async def _user_id(api: NodeApi, user: str) -> str:
     """Resolve a username. A closed account has only its id."""
-    from urllib.parse import quote
-
-    from telegraft.impl.client.operator import OperatorError
-
     users = (await api.request("GET", f"/v1/users?username={quote(user, safe='', errors='replace')}", None))["items"]
     if users:
         return str(users[0]["user_id"])
@@ -165,8 +159,6 @@ async def _user_id(api: NodeApi, user: str) -> str:
 
 
 async def _remove(api: NodeApi, files: list[Json]) -> None:
-    from telegraft.impl.chat.commands import MAX_REMOVALS
-
     for start in range(0, len(files), MAX_REMOVALS):
         ids = ",".join(file["file_id"] for file in files[start : start + MAX_REMOVALS])
         await api.request("DELETE", f"/v1/files?ids={ids}", None)
@@ -190,8 +182,6 @@ async def _usernames(api: NodeApi, user_ids: list[str]) -> dict[str, str]:
 
 
 async def _table(api: NodeApi, files: list[Json], max_rows: int) -> str:
-    from telegraft.impl.ui.files import format_size
-
     if not files:
         return "no files"
     names = await _usernames(api, sorted({file["author"] for file in files[:max_rows]}))
@@ -213,6 +203,4 @@ def _total(files: list[Json]) -> str:
 
 
 def _amount(count: int, size_bytes: int) -> str:
-    from telegraft.impl.ui.files import format_size
-
     return f"{count:,} {'file' if count == 1 else 'files'}, {format_size(size_bytes)}"

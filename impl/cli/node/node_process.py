@@ -54,6 +54,7 @@ from telegraft.impl.transport.tcp import AddressUnusable, TcpNetwork
 from telegraft.impl.transport.tls.certificates import CertificateFiles
 from telegraft.impl.transport.tls.errors import CertificateUnusable
 from telegraft.impl.ui.web import static_files
+lazy from telegraft.impl.api.metrics import metrics_of  # takes 30 ms, so it waits for the first scrape
 
 log = structlog.get_logger()
 
@@ -160,8 +161,6 @@ def make_application(
 
     @cache
     def metrics_renderer() -> Callable[[], bytes]:
-        from telegraft.impl.api.metrics import metrics_of  # takes 30 ms, so it waits for the first scrape
-
         return metrics_of(node.statistics, network.statistics, node.status, counters.statistics, proc_dir)
 
     def render_metrics() -> bytes:

@@ -1,4 +1,4 @@
-"""Starts a node or its state-machine process. Heavy imports are deferred so that Ctrl-C is handled during them."""
+"""Starts a node or its state-machine process. Heavy imports are lazy, so that Ctrl-C is handled during them."""
 
 import gc
 import os
@@ -6,6 +6,11 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+lazy from telegraft.impl.chat.out_of_process import server
+lazy from telegraft.impl.cli.node import node_process
+lazy from telegraft.impl.runtime import output_queue
+lazy from telegraft.impl.runtime.processes import shutdown
 
 
 @contextmanager
@@ -51,23 +56,19 @@ def run_node(
     if os.getpid() == 1:  # a container's first process would ignore SIGTERM until the node is ready to handle it
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     with fast_imports():
-        from telegraft.impl.cli.node import node_process
-        from telegraft.impl.runtime import output_queue
-        from telegraft.impl.runtime.processes import shutdown
+        main = node_process.main
     if end_with_parent:
         shutdown.end_with_parent(parent_id)
     with output_queue.queued_output():
-        return node_process.main(None if config is None else Path(config), bootstrap=bootstrap)
+        return main(None if config is None else Path(config), bootstrap=bootstrap)
 
 
 @_ignoring_hangups()
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
     with fast_imports():
-        from telegraft.impl.chat.out_of_process import server
-        from telegraft.impl.runtime import output_queue
-        from telegraft.impl.runtime.processes import shutdown
+        main = server.main
     if parent_id is not None:
         shutdown.end_with_parent(parent_id)
     with output_queue.queued_output():
-        return server.main(Path(data_dir))
+        return main(Path(data_dir))

@@ -208,7 +208,7 @@ def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, word
         runs.append((config, {"end_with_parent": end_with_parent, "parent_id": parent_id}))
         return 5
 
-    monkeypatch.setattr("telegraft.impl.cli.node.startup.run_node", run_node)
+    monkeypatch.setattr("telegraft.impl.__main__.run_node", run_node)
     monkeypatch.setattr(cli, "run_node", run_node)
     monkeypatch.setattr(sys, "argv", ["telegraft", "node", "--config", "node.toml", *words])
     with pytest.raises(SystemExit) as ended:

@@ -47,7 +47,7 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
 
 def test_a_crash_of_a_node_is_unknown(monkeypatch):
     monkeypatch.setattr(
-        "telegraft.impl.cli.node.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ())
+        "telegraft.impl.__main__.run_node", lambda config: node_process.report_errors(KeyError(), (), ())
     )
     assert exit_code(monkeypatch, entry.main, "node", "--config", "node.toml") == 3
 

@@ -24,6 +24,7 @@ lazy from httpcore2 import AsyncNetworkStream
 from telegraft.impl.node.service import NodeStatus
 from telegraft.impl.runtime.sockets.socket_progress import Socket
 from telegraft.impl.transport.tls.errors import describe_ssl_error
+lazy from telegraft.impl.client.errors import CertificateUnusable
 
 MAX_CALLS = 100
 """The calls of one kind that a caller has in progress. A distant node needs many to stay busy."""
@@ -92,10 +93,6 @@ def _tls_of_environment() -> ssl.SSLContext | None:
             file = certificate
             context.load_cert_chain(certificate)
     except OSError as error:
-        from telegraft.impl.client.errors import (
-            CertificateUnusable,  # loads the chat, which operator commands do not need
-        )
-
         why = describe_ssl_error(error) if isinstance(error, ssl.SSLError) else error.strerror
         raise CertificateUnusable(f"{file} cannot be used for HTTPS: {why}; expected a PEM file") from error
     return context

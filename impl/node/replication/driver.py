@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
@@ -59,6 +58,7 @@ from telegraft.impl.raft.messages import (
 from telegraft.impl.raft.progress import Progress
 from telegraft.impl.runtime.event_loop import Alarm, Wakeup, current_time
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+lazy from telegraft.impl.node.replication.tracing import Trace
 
 MAX_CATCH_UP_TICKS = 2
 """Extra ticks delivered after a late wake-up. Leases depend on this limit: see ``Settings.lease_ms``."""
@@ -78,8 +78,6 @@ SAMPLE_LIFETIME_S = 10.0
 
 _NO_EFFECTS = Effects()
 
-if TYPE_CHECKING:
-    from telegraft.impl.node.replication.tracing import Trace  # few nodes are traced
 
 log = structlog.get_logger()
 

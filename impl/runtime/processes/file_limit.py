@@ -6,6 +6,7 @@ systems, 256 on macOS) up to the *hard* limit. At the soft limit it can neither 
 
 import contextlib
 import sys
+lazy import resource
 
 RESERVED_FILES = 128
 """File descriptors that a node needs in addition to client connections: two streams for each of 32 members, log
@@ -17,8 +18,6 @@ def open_file_limit(wanted: int = 0) -> int:
     The limit is never lowered; ``sys.maxsize`` means unlimited."""
     if sys.platform == "win32":  # there is no such limit on sockets
         return sys.maxsize
-    import resource
-
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return sys.maxsize

@@ -1,6 +1,7 @@
 """Configuration: every mistake names the file, the key and what to do."""
 
 import pytest
+lazy import tomli_w
 
 from telegraft.impl.cli.cluster.dev_cluster_layout import node_config
 from telegraft.impl.client.http.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
@@ -178,8 +179,6 @@ def test_a_missing_file_is_named(tmp_path):
 
 
 def test_the_local_cluster_writes_configurations_that_load(tmp_path):
-    import tomli_w
-
     for node_id in (1, 2, 3):
         config = load_config(write(tmp_path, tomli_w.dumps(node_config(node_id, 3, 8101, 9101))))
         assert config.node_id == node_id

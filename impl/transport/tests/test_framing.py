@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+lazy import google_crc32c
 
 from telegraft.impl.raft.messages import (
     AppendEntries,
@@ -70,8 +71,6 @@ def test_no_flipped_bit_is_taken_for_a_message(position: int, bit: int, which: i
 )
 def test_a_frame_without_a_valid_message_is_refused(body: bytes) -> None:
     """The nesting is limited by the size of the stack, which holds 100,000 levels."""
-    import google_crc32c
-
     frame = len(body).to_bytes(4, "big") + int(google_crc32c.value(body)).to_bytes(4, "big") + body
     with pytest.raises(BadFrame, match="not a message"):
         FrameReader().feed(frame)

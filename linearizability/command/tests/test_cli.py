@@ -188,7 +188,7 @@ class Crashing(Model[int]):
 
 
 def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
+    monkeypatch.setitem(models.BUILT_IN, "crashing", lambda: Crashing)
     outcome = run(history(tmp_path, 2), "--model", "crashing", "--json")
     assert outcome.exit_code == 3
     assert only_object(outcome)["reason"].startswith(
@@ -198,7 +198,7 @@ def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: 
 
 
 def test_the_report_names_a_crash_of_the_model(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
+    monkeypatch.setitem(models.BUILT_IN, "crashing", lambda: Crashing)
     outcome = run(history(tmp_path, 2), "--model", "crashing", "--html", tmp_path / "report.html")
     assert outcome.exit_code == 3
     assert "The model &#x27;crashing&#x27; failed on this history" in (tmp_path / "report.html").read_text()
@@ -331,7 +331,7 @@ def test_an_interrupt_gives_no_verdict(run: Run, tmp_path: Path, monkeypatch: py
         def step(self, state: int, input: Any, output: Any) -> Iterable[int]:
             raise KeyboardInterrupt
 
-    monkeypatch.setitem(models.BUILT_IN, "interrupted", Interrupted)
+    monkeypatch.setitem(models.BUILT_IN, "interrupted", lambda: Interrupted)
     outcome = run(history(tmp_path, 2), "--model", "interrupted")
     assert (outcome.exit_code, outcome.stderr) == (3, "interrupted: no verdict\n")
 

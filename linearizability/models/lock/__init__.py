@@ -23,6 +23,7 @@ from linearizability.models.lock import fast_path
 from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply, require_acknowledgment
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer
+lazy from linearizability.models.lock.token_monitor import TokenMonitor
 
 MUTEX_OPERATIONS = ("acquire", "release")
 
@@ -167,8 +168,6 @@ class FencedLock(Model[LeaseState]):
         return input[0] == "acquire" and output is False
 
     def new_monitor(self) -> Monitor:
-        from linearizability.models.lock.token_monitor import TokenMonitor
-
         return TokenMonitor(self.describe_operation, expires=self.expires)
 
     def describe_operation(self, operation: Operation) -> str:

@@ -27,7 +27,9 @@ from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
 lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.initial_value_matching import match_values
 lazy from linearizability.models.register.guide import RegisterGuide
+lazy from linearizability.models.register.last_writes_monitor import LastWrites
 
 NOT_WORDS = frozenset((type(None), bool, list, tuple))
 """The types of nearly all replies to a compare-and-set. ``is_word`` takes longer to rule them out."""
@@ -41,8 +43,6 @@ class Register(Model[Hashable]):
         return None
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
-        from linearizability.models.initial_value_matching import match_values
-
         return match_values([initial], operations)[0]
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
@@ -93,8 +93,6 @@ class Register(Model[Hashable]):
         return found
 
     def new_monitor(self) -> Monitor:
-        from linearizability.models.register.last_writes_monitor import LastWrites
-
         return LastWrites(lambda op: {WHOLE: register_access(op)}, None, self.describe_operation)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:

@@ -45,6 +45,7 @@ from linearizability.values import NIL_STRING, as_key, literal, tail
 from linearizability.values.maps import MAP_TYPES
 lazy from linearizability.models.guided_check import GuidedCheck
 lazy from linearizability.models.register.appends_guide import guides
+lazy from linearizability.models.register.last_writes_monitor import StringAppends
 
 OVERWRITES = frozenset(("put", "cas"))
 """The requests after which a key's value need not start with its old value."""
@@ -116,8 +117,6 @@ class KeyValue(_StringStore[str]):
         return GuidedCheck(self, tick, lambda some: guides(self, some)).decide(operations)
 
     def new_monitor(self) -> Monitor:
-        from linearizability.models.register.last_writes_monitor import StringAppends
-
         return StringAppends(lambda op: (WHOLE, _kv_access(op)), self.describe_operation)
 
     def leads_to(self, state: str, read: Operation) -> bool:
@@ -202,8 +201,6 @@ class WholeKeyValue(_StringStore[Contents]):
         return {WHOLE if overrides_rules(self) else whole.input[1]: whole}
 
     def new_monitor(self) -> Monitor:
-        from linearizability.models.register.last_writes_monitor import StringAppends
-
         return StringAppends(lambda op: (op.input[1], _kv_access(op)), self.describe_operation)
 
     def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:

@@ -103,7 +103,7 @@ def test_mistyped_class_in_a_model_file_is_named_with_the_file(tmp_path):
 )
 def test_an_entry_point_without_a_model_is_rejected(monkeypatch: pytest.MonkeyPatch, value: str, message: str) -> None:
     points = [EntryPoint("mine", value, models.GROUP)]
-    monkeypatch.setattr("importlib.metadata.entry_points", lambda group: points)
+    monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert "mine" in models.names()
     with pytest.raises(ModelError, match=message):
         find("mine")
@@ -111,7 +111,7 @@ def test_an_entry_point_without_a_model_is_rejected(monkeypatch: pytest.MonkeyPa
 
 def test_a_model_is_found_by_its_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
     points = [EntryPoint("mine", f"{__name__}:Tagged", models.GROUP)]
-    monkeypatch.setattr("importlib.metadata.entry_points", lambda group: points)
+    monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert type(find("mine")).__name__ == "Tagged"
 
 

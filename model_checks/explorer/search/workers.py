@@ -26,6 +26,7 @@ from itertools import combinations
 from multiprocessing.connection import Connection
 from types import FunctionType
 from typing import Any, NoReturn
+lazy import resource
 
 lazy import psutil
 
@@ -59,8 +60,6 @@ def peak_bytes() -> int:
     """Return the peak RSS of this process, or 0 on Windows, where it is unavailable."""
     if sys.platform == "win32":
         return 0
-    import resource
-
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 

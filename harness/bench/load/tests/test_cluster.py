@@ -154,7 +154,7 @@ def test_a_checked_load_whose_nodes_fail_is_unknown(monkeypatch):
     def fail(*arguments, **options):
         raise OSError("node 1 has exited")
 
-    monkeypatch.setattr("telegraft.harness.bench.load.cluster.deployed", fail)
+    monkeypatch.setattr("telegraft.harness.bench.cli.load.deployed", fail)
     result = runner.invoke(bench_app, ["load", "--check"])
     assert (result.exit_code, "node 1 has exited" in result.output) == (3, True)
 

@@ -141,7 +141,7 @@ def test_the_default_campaign_stops_at_full_coverage(simulate):
 
 
 def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simulate, monkeypatch, tmp_path):
-    monkeypatch.setattr(execution, "DEFAULT_BUDGET_S", 0.0)
+    monkeypatch.setattr("telegraft.harness.cli.simulate.DEFAULT_BUDGET_S", 0.0)
     command = simulate("").record["reason"].partition("ran out first; without a limit: ")[2]
     assert command == "telegraft harness simulate --seeds 1..60"
     # verify shows that the first half of these seeds reaches every required event.

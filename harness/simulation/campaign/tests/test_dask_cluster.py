@@ -15,13 +15,13 @@ from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaig
 from telegraft.harness.simulation.campaign.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
 from telegraft.harness.simulation.campaign.tests.stand_ins import act
 from telegraft.harness.simulation.cluster.plan import Plan
+lazy from telegraft.harness.campaign import dask_cluster, versions
 
 pytestmark = pytest.mark.nightly
 
 
 def test_dask_runner_matches_local_results_and_handles_lost_or_mismatched_workers(tmp_path, monkeypatch):
     """One test, because each process takes seconds to start."""
-    from telegraft.harness.campaign import dask_cluster, versions  # slow to import, so not during collection
 
     def assert_gives_up(message, results):
         with monkeypatch.context() as patch:

@@ -185,7 +185,8 @@ async def test_a_node_runs_one_process_for_its_plugin_and_ends_it(tmp_path, virt
         def close(self):
             running.discard(self)
 
-    monkeypatch.setattr(process, "PluginProcess", lambda _: Counted(crashes=0))
+    for module in ("node.data_directory", "node.snapshot_replay", "out_of_process.server"):
+        monkeypatch.setattr(f"telegraft.impl.chat.{module}.PluginProcess", lambda _: Counted(crashes=0))
     limits = Limits(startup_check_bytes=2**20)  # the check of the database needs the plug-in too
     async with ScriptedCluster(tmp_path, 1, limits=limits, state_machine=KV).running() as cluster:
         for total, place in enumerate(("separate", "none"), 1):

@@ -9,7 +9,6 @@ import trio
 from py_vapid import Vapid02
 
 from telegraft.impl.chat import commands
-from telegraft.impl.chat.out_of_process import proxy
 from telegraft.impl.chat.out_of_process.tests.in_thread import InThread
 from telegraft.impl.chat.push import client, recipient, responses, sender
 from telegraft.impl.chat.push.client import REQUESTS_PER_SERVICE
@@ -37,7 +36,7 @@ def pauses_s(browser):
 
 @pytest.mark.parametrize("process", ["none", "child"])
 async def test_mention_is_pushed_once_signed_and_encrypted(tmp_path, virtual_clock, monkeypatch, process):
-    monkeypatch.setattr(proxy, "Process", InThread)
+    monkeypatch.setattr("telegraft.impl.chat.node.data_directory.Process", InThread)
     async with subscribed_team(tmp_path, chat_process=process) as team:
         seq = await team.say("@bob **tea** is ready")
         await trio.sleep(3.5)

@@ -106,6 +106,7 @@ def test_download_that_misses_a_file_fails_and_saves_the_others(team):
 
 def test_removal_needs_conditions_and_confirmation_and_takes_only_what_meets_all(team, monkeypatch):
     monkeypatch.setattr(files, "PAGE_MAX_ITEMS", 2)
+    monkeypatch.setattr("telegraft.impl.cli.messaging.files.MAX_REMOVALS", 2)
     monkeypatch.setattr(commands, "MAX_REMOVALS", 2)
     team.bob.send(team.chat, files=[("a", b"1")])
     team.ann.send(team.ann.create_chat("other").chat_id, files=[("a", b"22")])
