@@ -21,7 +21,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from itertools import chain
 from operator import attrgetter
-from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 Process: TypeAlias = int | str
@@ -226,7 +225,7 @@ class Details(dict[Any, Any]):
     """
 
     missing: tuple[str, ...] = ()
-    at_call: Mapping[Any, Any] = MappingProxyType({})
+    at_call: Mapping[Any, Any] = frozendict()
 
     def add_missing(self, name: str) -> None:
         if name not in self.missing:

@@ -26,7 +26,7 @@ from linearizability.history import UNKNOWN, History, HistoryError, Operation, r
 from linearizability.values import as_key, equal, literal
 from linearizability.values.maps import MAP_TYPES
 
-ABSENT = object()
+ABSENT = sentinel("ABSENT")
 """Stands for a key or a field that was not recorded, since null is a value."""
 
 SEQUENCES = (list, tuple)

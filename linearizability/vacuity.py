@@ -56,7 +56,7 @@ NO_READ = Decision(
     ),
 )
 
-_WRONG_REPLY = object()
+_WRONG_REPLY = sentinel("_WRONG_REPLY")
 
 
 class Gaps(NamedTuple):

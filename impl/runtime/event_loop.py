@@ -70,7 +70,7 @@ MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
 
-_WAIT = object()
+_WAIT = sentinel("_WAIT")
 """Yielded by a task to suspend itself in the inner loop."""
 
 _wait_for_trio = trio.lowlevel.wait_task_rescheduled

@@ -7,7 +7,6 @@ Most bugs wrap a rule with ``change_after`` or ``change_before``. Forked search 
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from types import MappingProxyType
 from typing import Any
 
 from telegraft.model_checks.mutants import Bug, Original, Replacement, Wrapper, wrap
@@ -44,12 +43,12 @@ class SpecificationBug(Bug):
 
     profile: str
     violates: str
-    bounds: MappingProxyType[str, Any]  # overrides of the profile's constants
+    bounds: frozendict[str, Any]  # overrides of the profile's constants
 
 
 def mutant(name: str, profile: str, violates: str, *replaces: Replacement, **bounds: object) -> SpecificationBug:
     effect = f"In the specification: {name}."
-    return SpecificationBug(name, effect, replaces, profile=profile, violates=violates, bounds=MappingProxyType(bounds))
+    return SpecificationBug(name, effect, replaces, profile=profile, violates=violates, bounds=frozendict(bounds))
 
 
 Change = Callable[..., dict[str, object]]

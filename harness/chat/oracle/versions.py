@@ -6,7 +6,7 @@ opening it applies those (Baker's rerooting, 1978). So a step costs only what it
 
 from typing import Any, TypeAlias
 
-_ABSENT = object()
+_ABSENT = sentinel("_ABSENT")
 
 Change: TypeAlias = tuple[dict[Any, Any], Any, Any]
 

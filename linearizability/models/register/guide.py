@@ -33,7 +33,7 @@ MAX_DETOURS = 64
 MAX_SUSPECTS = 8
 """The operations near a dead end whose chains are searched for a violation."""
 
-OTHER = object()
+OTHER = sentinel("OTHER")
 """A value that no operation of a history has."""
 
 

@@ -22,7 +22,6 @@ from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, S
 from functools import partial
 from itertools import accumulate, chain
 from math import inf
-from types import MappingProxyType
 from typing import Any, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Process
@@ -59,7 +58,7 @@ SEVERAL = -2
 
 READ_VERBS = {OTV: "then read", FRACTURED_READ: "had read", MISSED_OWN_WRITE: "read"}
 
-NOTHING: Mapping[Any, Any] = MappingProxyType({})
+NOTHING: Mapping[Any, Any] = frozendict()
 
 
 class AmbiguousRead(HistoryError):

@@ -28,7 +28,7 @@ from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 READS = ("read", "get")
 WRITES = ("write", "put")
 
-ONLY_KEY = object()
+ONLY_KEY = sentinel("ONLY_KEY")
 """The key of a history that has none. No record can name it."""
 
 CLASSES = {

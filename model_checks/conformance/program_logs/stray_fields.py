@@ -20,7 +20,7 @@ from telegraft.model_checks.conformance.program_logs.values import (
 from telegraft.model_checks.conformance.program_logs.writers import WRITER_KEY
 from telegraft.model_checks.explorer.notation import text_of
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 
 def stray_field(step: LoggedStep, action: Any, state: Any, split_by: Any, unnamed: list[Unnamed]) -> str | None:

@@ -1,7 +1,7 @@
 """Defines the schema versions and the decorator that declares a command, and collects the declarations."""
 
 from collections.abc import Callable, Mapping
-from types import MappingProxyType, UnionType
+from types import UnionType
 from typing import Final, Literal, NamedTuple, TypeAlias, get_args
 
 import msgspec
@@ -116,10 +116,10 @@ def declare[Type: type[msgspec.Struct]](
     access: Access,
     internal: bool = False,
     tokens: bool = False,
-    appends: Mapping[str, Text] = MappingProxyType({}),
+    appends: Mapping[str, Text] = frozendict(),
     reads: Reads = Reads.ANYTHING,
     rules: tuple[int, ...] | None = None,
-    rules_by_kind: Mapping[str, tuple[int, ...]] = MappingProxyType({}),
+    rules_by_kind: Mapping[str, tuple[int, ...]] = frozendict(),
     **values: Values,
 ) -> Callable[[Type], Type]:
     """Return a class decorator that adds a command to ``DECLARATIONS``. ``reply`` is a type or a union."""
