@@ -5,16 +5,14 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 RUNTIME := $(VENV)/.runtime
-SHARE  ?= 1/1
 WORKERS ?= 2
-# Not `?=`: an unrelated environment variable must not narrow the default tier.
+# Not `?=`: an unrelated environment variable must not narrow the tests.
 PACKAGES :=
 BUGS :=
 BASE :=
-TEST_LIMIT_S ?= 300
+TEST_LIMIT_S ?= $(if $(filter full,$(TEST_SIZE)),3600,300)
 SOAK_S ?= 600
 MINUTES ?= 30
-SEEDS ?= 1..5
 FAILED_LOGS := runs/failed
 REPORTS ?= runs/verify
 
@@ -23,10 +21,10 @@ export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo simulate soak verify nightly mutation track-record generate lint check style types clean
-.PHONY: test test-changed test-default test-long test-smoke test-nightly test-slow test-browser test-deploy
+.PHONY: help setup demo simulate soak verify nightly mutation track-record generate check style types clean
+.PHONY: test test-changed test-long test-external
 
-LOGGED := test test-% check lint style types verify nightly mutation track-record simulate soak generate
+LOGGED := test test-% check style types verify nightly mutation track-record simulate soak generate
 LOG :=
 
 # If a goal is in LOGGED, make calls itself for each goal with LOG set, and copies the output to that file. Only success
@@ -44,25 +42,16 @@ $(MAKECMDGOALS):
 else
 
 help:
-	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
-	@echo "make simulate      whole simulated clusters under faults, in virtual time; a verdict in about a minute"
-	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
-	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
-	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"
-	@echo "make test-changed  the default and long tests that your changes can reach (BASE=main: since that revision)"
-	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns, smoke tests"
-	@echo "make test-smoke    one short run of every command"
-	@echo "make test-nightly  the tests that the gate leaves to every nightly run"
-	@echo "make nightly       the nightly tier, then fresh seeds, slow tests, mutation testing and large models (MINUTES=30, SEED=random)"
-	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
-	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
-	@echo "make test-deploy   the files in deploy/, with buildah, nginx, Prometheus and validators; see docs/operations/deployment.md"
-	@echo "make mutation      mutation testing, up to half an hour; see docs/internals/mutation.md"
-	@echo "make track-record  search other systems and example applications for known bugs, about five hours; see docs/faults/track_record.md"
-	@echo "make generate      update docs/reference and the records of commands, formats, public names and responses"
-	@echo "make check         linters, types and import rules only"
-	@echo "make setup         create the virtual environment in $(VENV), with the development tools"
-	@echo "make clean         remove $(VENV) (recorded runs in runs/ are kept)"
+	@echo "make demo           30 s of chat on three real nodes under random faults, then the verdict"
+	@echo "make test           linters, types, import rules and the quick tests (WORKERS=1: on one core)"
+	@echo "make test-changed   the quick and long tests that your changes can reach (BASE=main: since that revision)"
+	@echo "make test-long      the tests that need real processes or a second of CPU time"
+	@echo "make test-external  the tests that need Chromium, other servers or root"
+	@echo "make verify         check that the code conforms to the specification; reports go to $(REPORTS)"
+	@echo "make nightly        tests at full size, fresh seeds, large models and mutation testing (MINUTES=30)"
+	@echo "make check          linters, types and import rules only"
+	@echo "make generate       update docs/reference and the records of commands, formats and responses"
+	@echo "docs/internals/ci.md also describes setup, clean, simulate, soak, mutation and track-record."
 
 INSTALL_LOG := $(VENV)/install.log
 PIP_INSTALL := $(BIN)/python -m pip install --disable-pip-version-check --constraint constraints.txt
@@ -112,8 +101,6 @@ generate: $(READY)
 
 check: style types
 
-lint: check
-
 style: $(READY)
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
@@ -122,54 +109,34 @@ style: $(READY)
 types: $(READY)
 	$(BIN)/mypy
 
+PYTEST_OPTIONS = --continue-on-collection-errors -o faulthandler_timeout=$(TEST_LIMIT_S)
+
 # mypy uses one core, so the checks run in parallel with the tests. Their output is printed only if they fail.
 test: $(READY)
 	@verdict=PASSED; tests=passed; checks=passed; \
 	output=$$(mktemp) || exit; \
 	trap 'rm -f "$$output"' EXIT; \
 	$(MAKE) --keep-going check > "$$output" 2>&1 & checks_pid=$$!; \
-	$(MAKE) --silent test-default || { verdict=FAILED; tests=failed; }; \
+	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_OPTIONS) $(PACKAGES) || \
+		{ verdict=FAILED; tests=failed; }; \
 	wait $$checks_pid || { verdict=FAILED; checks=failed; cat "$$output"; }; \
 	echo "$$verdict: the tests $$tests, and the checks of style, types and imports $$checks."; \
 	test $$verdict = PASSED
 
-test-default: $(READY)
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --continue-on-collection-errors \
-		-o faulthandler_timeout=$(TEST_LIMIT_S) $(PACKAGES)
-
 # Three processes per two cores, because tests with real nodes often wait.
 test-long: $(READY)
-	$(BIN)/python -m pytest -m "(long or smoke) and not nightly and not slow" -n $$((3 * $(WORKERS) / 2)) --dist worksteal \
-		-o faulthandler_timeout=$(TEST_LIMIT_S)
+	$(BIN)/python -m pytest -m "(long and not external) or external(in_gate=True)" -n $$((3 * $(WORKERS) / 2)) \
+		--dist worksteal $(PYTEST_OPTIONS) $(PACKAGES)
 
 test-changed: $(READY)
-	@$(BIN)/python -m telegraft.dev.changed_tests --base='$(BASE)' -- -m "not nightly and not slow and not deploy" \
-		-n $(WORKERS) --dist worksteal --continue-on-collection-errors -o faulthandler_timeout=$(TEST_LIMIT_S)
-
-test-nightly: $(READY)
-	$(BIN)/python -m pytest -m "nightly and not slow" -n $(WORKERS) --dist worksteal
-
-test-smoke: $(READY)
-	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
-		harness/tests/commands/test_smoke.py
-
-test-slow: $(READY)
-	$(BIN)/python -m pytest -m slow --share $(SHARE) -n $(WORKERS) --dist worksteal
-
-test-browser: $(READY)
-	@command -v chromium > /dev/null || { echo "This needs Chromium. On Debian: apt install chromium"; exit 1; }
-	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
-		--quiet --constraint constraints.txt --editable '.[browser]'
-	$(BIN)/python -m telegraft.dev.browser.check
-	$(BIN)/python -m telegraft.dev.browser.check --files
-	$(BIN)/python -m telegraft.dev.browser.check --seeds $(SEEDS)
+	@$(BIN)/python -m telegraft.dev.changed_tests --base='$(BASE)' -- -m "not external" -n $(WORKERS) \
+		--dist worksteal $(PYTEST_OPTIONS)
 
 # One test also builds the container image and its base.
-test-deploy: TEST_LIMIT_S = 1200
-test-deploy: $(READY)
-	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt \
-		--editable '.[browser,deploy,systems]'
-	$(BIN)/python -m pytest -m deploy -rs -o faulthandler_timeout=$(TEST_LIMIT_S)
+test-external: TEST_LIMIT_S = 3600
+test-external: $(READY)
+	$(PIP_INSTALL) --quiet --editable '.[browser,deploy,systems]'
+	$(BIN)/python -m pytest -m external $(PYTEST_OPTIONS) $(PACKAGES)
 
 mutation: $(READY)
 	$(BIN)/python -m telegraft.dev.mutation

@@ -1,6 +1,6 @@
-"""Configures pytest for the whole project: tiers, sharding, determinism and signal handling.
+"""Configures pytest for the whole project: tiers, sizes, sharding, determinism and signal handling.
 
-The default tier does not import a file whose ``pytestmark`` puts all of its tests into another tier.
+The quick tier does not import a file whose ``pytestmark`` puts all of its tests into another tier.
 
 ``--share K/N`` runs every Nth selected test, starting with the Kth, in collection order. The shares partition the tests
 and spread the cases of a parametrized test evenly.
@@ -35,12 +35,13 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 from telegraft.harness.tests import skips
 from telegraft.impl.tests.cleanup import AFTER_TEST
 
-DEFAULT_TIER = "not long and not smoke and not nightly and not slow and not deploy"  # as in pyproject.toml
-OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|nightly|slow|deploy)\b", re.MULTILINE)
+QUICK_TIER = "not long and not external"  # as in pyproject.toml
+OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|external)\b", re.MULTILINE)
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
 settings.register_profile("fresh", derandomize=False, database=None, deadline=None)
@@ -106,7 +107,7 @@ def catch_ignored_signals() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.getoption("markexpr") != DEFAULT_TIER or not collection_path.match("test_*.py"):
+    if config.getoption("markexpr") != QUICK_TIER or not collection_path.match("test_*.py"):
         return None
     if OTHER_TIER.search(collection_path.read_bytes()):
         return True
@@ -116,21 +117,22 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem() -> Generator[None, object, object]:
     made = yield
-    if isinstance(made, list) and made:
-        for marker in made[0].iter_markers("nightly_except"):
-            mark_nightly_except(marker.args, made)
-    return made
+    if not isinstance(made, list) or not made:
+        return made
+
+    texts = getattr(made[0].obj, "sample", None)
+    if texts is None:
+        return made
+    return sized(sample_of(made, texts), made)
 
 
-def mark_nightly_except(kept: tuple[str, ...], cases: list[pytest.Function]) -> None:
-    """Mark the cases of one test ``nightly``, except those whose ids contain one of the texts in ``kept``."""
-    for text in kept:
-        if not any(text in case.callspec.id for case in cases):
+def sample_of(cases: list[pytest.Function], texts: tuple[str, ...]) -> list[pytest.Function]:
+    """Return the cases of one test whose ids contain one of the texts."""
+    ids = [case.callspec.id for case in cases]
+    for text in texts:
+        if not any(text in case_id for case_id in ids):
             pytest.fail(f"{cases[0].originalname} has no case with {text!r} to keep in the gate", pytrace=False)
-
-    for case in cases:
-        if not any(text in case.callspec.id for text in kept):
-            case.add_marker("nightly")
+    return [case for case in cases if any(text in case.callspec.id for text in texts)]
 
 
 @pytest.hookimpl(trylast=True)

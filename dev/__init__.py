@@ -7,13 +7,15 @@
 ``mutation``
     ``make mutation``, which measures how many injected changes the tests detect.
 ``browser``
-    ``make test-browser``, which tests the web UI in Chromium.
+    Tests the web UI in Chromium, for ``make test-external``.
 ``reference``
     ``make generate``, which writes the pages in ``docs/reference``.
 ``compatibility``
     The records of released formats and data, and the rolling upgrade from the last release.
 ``api_fuzzing``
     Fuzzes the HTTP API against its OpenAPI description.
+``sizes``
+    The variable that sets the tests' seeds and bounds.
 ``seed_search``, ``typed_usage``
     A helper for tests that need a seed with a certain event, and uses of the public API for mypy to check.
 

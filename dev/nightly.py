@@ -1,7 +1,7 @@
-"""``make nightly``: fresh seeds, the slow tier, mutation testing and the large models, within a time budget.
+"""``make nightly``: fresh seeds, the tests at full size, mutation testing and the large models, within a time budget.
 
 Every run first checks the published histories, which it fetches if necessary. Without them its verdict is unknown.
-Then it runs all tests marked ``nightly``, and all contracts. These always finish, and do not count against the budget.
+Then it checks all contracts. These two always finish, and do not count against the budget.
 
 The other groups share the budget evenly: the next check comes from the group that has used the least time. The seed
 shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
@@ -19,6 +19,7 @@ from pathlib import Path
 
 import trio
 
+from telegraft.dev import sizes
 from telegraft.dev.mutation.__main__ import FOLDERS
 from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.systems import registry
@@ -26,7 +27,7 @@ from telegraft.harness.verify import checks
 from telegraft.harness.verify.runner import Check, Results
 from telegraft.impl.runtime.output import crash_guard
 
-SLOW_SHARES = 48
+TEST_SHARES = 48
 MAX_SEED = 1_000_000
 LONG_TIMEOUT_S = 3600.0
 SEED_TIMEOUT_S = 600.0
@@ -46,10 +47,7 @@ PROPERTY_TESTS = (
 """The packages whose property tests get fresh seeds."""
 
 PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")
-NIGHTLY_TIER = Check(
-    "nightly tier", "python -m pytest -m 'nightly and not slow' -n 2 --dist worksteal", timeout_s=LONG_TIMEOUT_S
-)
-IN_EVERY_RUN = (PUBLISHED_HISTORIES, NIGHTLY_TIER, checks.contracts())
+IN_EVERY_RUN = (PUBLISHED_HISTORIES, checks.contracts())
 
 Job = Sequence[Check]
 """Checks that run one after the other."""
@@ -73,7 +71,7 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     single.append(Check(f"API fuzzing {seed}", f"python -m telegraft.dev.api_fuzzing {seed} --max-time 60"))
     single.append(checks.simulation(2 * seed, 2 * seed + 199, folder))  # the next round's seed is 100 higher
     for package in PROPERTY_TESTS:
-        command = f"python -m pytest {package} -m 'hypothesis and not slow' -n 2 --hypothesis-seed {seed}"
+        command = f"python -m pytest {package} -m hypothesis -n 2 --hypothesis-seed {seed}"
         single.append(Check(f"property tests of {package} {seed}", command))
     for nodes in (3, 4, 5):
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
@@ -93,11 +91,13 @@ def groups(seed: int, folder: Path) -> list[Group]:
             jobs = fresh_seed_jobs(round_seed, folder)
             yield from rng.sample(jobs, len(jobs))
 
-    shares = [f"{share}/{SLOW_SHARES}" for share in range(1, SLOW_SHARES + 1)]
-    slow = "python -m pytest -m slow -n 2 --dist worksteal"
+    shares = [f"{share}/{TEST_SHARES}" for share in range(1, TEST_SHARES + 1)]
+    tests = f"{sizes.VARIABLE}=full python -m pytest -m 'not external' -n 2 --dist worksteal"
     mutation = f"python -m telegraft.dev.mutation --seed {seed}"
     finite = {
-        "slow tier": [Check(f"slow tier {each}", f"{slow} --share {each}", None, LONG_TIMEOUT_S) for each in shares],
+        "tests at full size": [
+            Check(f"tests {each}", f"{tests} --share {each}", None, LONG_TIMEOUT_S) for each in shares
+        ],
         "large models": [
             Check("spec mutants", "telegraft model mutants"),
             checks.edge_cover("deep"),
@@ -157,7 +157,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     command = f"make nightly MINUTES={options.minutes:g} SEED={options.seed}"
     results.progress(command)
     results.notes.append(f"To repeat this run: {command}")
-    if missing := registry.load("etcd")().missing():  # with FAIL_ON_SKIP=1, its test in the nightly tier fails
+    if missing := registry.load("etcd")().missing():
         results.notes.append(f"NOT RUN: the fresh seeds for etcd, because {missing}")
     results.collect(lambda: run_all(all_groups, options.minutes * 60, results))
     for group in all_groups:

@@ -125,7 +125,7 @@ def run_tests(request: dict[str, Any], answer: Path) -> int:
     """Run the requested tests in this process, write the report to ``answer``, and return pytest's exit code."""
     report: dict[str, Any] = {}
     plugins: list[object] = [SelectedTests(request.get("tests"), report)]
-    options = ["-q", "-m", "not slow", "-p", "no:cacheprovider", "-p", "no:xdist"]
+    options = ["-q", "-m", "not external", "-p", "no:cacheprovider", "-p", "no:xdist"]
     options += ["-W", "ignore::pytest.PytestAssertRewriteWarning"]
     if request.get("marks"):
         plugins.append(MarkRecorder(report, request["limit_s"]))

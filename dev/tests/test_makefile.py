@@ -120,9 +120,9 @@ def test_interrupted_target_keeps_its_output(make, signal, tmp_path):
 
 
 def test_goals_run_in_order_with_their_variables_until_one_fails(make, tmp_path):
-    status, lines = make("-j 2 style test-default test-long PACKAGES=spec", failing="=300 spec")
+    status, lines = make("-j 2 style test-long verify PACKAGES=spec", failing="=300 spec")
     assert status != 0
-    assert lines[-1].startswith("FAILED: make test-default;")
+    assert lines[-1].startswith("FAILED: make test-long;")
     assert len(kept_logs(tmp_path)) == 1
 
 
@@ -130,7 +130,7 @@ def test_goals_run_in_order_with_their_variables_until_one_fails(make, tmp_path)
     ("failing", "target"),
     [
         ("mypy", "test"),
-        ("long or smoke", "test-long"),
+        ("long and not external", "test-long"),
         ("telegraft verify", "verify"),
     ],
 )

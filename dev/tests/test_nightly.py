@@ -30,18 +30,18 @@ def test_the_seed_decides_the_checks_and_their_order():
     first, second = commands(1), commands(2)
     assert first == commands(1)
     assert set(first["fresh seeds"]).isdisjoint(second["fresh seeds"])
-    assert first["slow tier"] != second["slow tier"]
-    assert set(first["slow tier"]) == set(second["slow tier"])
+    assert first["tests at full size"] != second["tests at full size"]
+    assert set(first["tests at full size"]) == set(second["tests at full size"])
 
 
 @pytest.mark.long
 def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     found = commands(1)
-    assert [len(set(found[name])) for name in ("slow tier", "mutation testing")] == [48, 6]
+    assert [len(set(found[name])) for name in ("tests at full size", "mutation testing")] == [48, 6]
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
 
 
-async def test_histories_nightly_tier_and_contracts_finish_whatever_the_budget(tmp_path, monkeypatch, autojump_clock):
+async def test_histories_and_contracts_finish_whatever_the_budget(tmp_path, monkeypatch, autojump_clock):
     async def run_check(check, folder):
         await trio.sleep(600)
         return CheckResult(check.name, Verdict.VALID, 600, check.command)
@@ -49,10 +49,17 @@ async def test_histories_nightly_tier_and_contracts_finish_whatever_the_budget(t
     monkeypatch.setattr(runner, "run_check", run_check)
     collected = runner.Results("nightly", tmp_path)
     await nightly.run_all(nightly.groups(1, tmp_path), 1, collected)
-    histories, tier, contracts = (result.command for result in collected.checks.values())
+    histories, contracts = (result.command for result in collected.checks.values())
     assert histories == f"{corpora.FETCH_COMMAND} --test"
-    assert "pytest -m 'nightly and not slow'" in tier
     assert contracts == "telegraft model contracts"
+
+
+@pytest.mark.long
+async def test_the_tests_get_their_full_size(tmp_path):
+    variable, _, _ = commands(1)["tests at full size"][0].partition(" ")
+    program = "from telegraft.dev.sizes import sized; raise SystemExit(sized(1, 0))"
+    result = await runner.run_check(Check("size", f"{variable} python -c '{program}'"), tmp_path)
+    assert result.verdict is Verdict.VALID
 
 
 def test_each_distinct_size_of_a_profile_runs_once():
@@ -84,7 +91,7 @@ async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, m
 
 
 def test_the_reports_say_what_the_budget_left_out(script, tmp_path, monkeypatch, capsys):
-    slow = Group("slow tier", iter([[script("share", "import time; time.sleep(60)")]]), 1)
+    slow = Group("tests at full size", iter([[script("share", "import time; time.sleep(60)")]]), 1)
     monkeypatch.setattr(nightly, "IN_EVERY_RUN", ())
     monkeypatch.setattr(nightly, "groups", lambda seed, folder: [slow])
     assert nightly.main(["--seed", "7", "--minutes", "0.001", "--out", str(tmp_path)]) == 3

@@ -1,9 +1,11 @@
-"""How tests are divided among runs: ``pytest --share K/N`` and the marker ``nightly_except``."""
+"""How tests are divided among runs: ``pytest --share K/N`` and ``sampled``."""
 
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+
+from telegraft.dev.sizes import sampled, sized
 
 CONFTEST = Path(__file__).resolve().parents[2] / "conftest.py"
 
@@ -43,13 +45,15 @@ def test_invalid_share_is_rejected(share, chosen):
         chosen(share, [])
 
 
-@pytest.mark.nightly_except("kept")
+@sampled("kept")
 @pytest.mark.parametrize("case", ["a kept case", "another"])
-def test_only_cases_that_the_marker_does_not_name_are_nightly(case, request):
-    assert bool(request.node.get_closest_marker("nightly")) == (case == "another")
+def test_only_the_full_size_has_the_cases_outside_the_sample(case, request):
+    module = request.node.parent
+    cases = [test.callspec.id for test in module.collect() if test.originalname == request.node.originalname]
+    assert cases == sized(["a kept case"], ["a kept case", "another"])
 
 
 @pytest.mark.parametrize("case", ["renamed"])
-def test_marker_that_names_no_case_fails_the_collection(case, plugin, request):
+def test_sample_that_names_no_case_fails_the_collection(case, plugin, request):
     with pytest.raises(pytest.fail.Exception, match="no case with 'kept'"):
-        plugin.mark_nightly_except(("kept",), [request.node])
+        plugin.sample_of([request.node], ("kept",))

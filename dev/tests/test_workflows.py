@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.tests import skips
 from telegraft.harness.tests.installation import ROOT
 
@@ -37,7 +38,7 @@ def run_pytest(folder, sources, *options, **variables):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("serial")
+@sampled("serial")
 @pytest.mark.parametrize("workers", ["-n0", "-n2"], ids=["serial", "parallel"])
 def test_every_kind_of_skip_fails_with_its_reason_unless_it_is_allowed(workers, tmp_path):
     sources = {f"test_{kind}.py": source for kind, source in SKIPPED.items()}
@@ -52,7 +53,8 @@ def test_every_kind_of_skip_fails_with_its_reason_unless_it_is_allowed(workers, 
     assert [skip.get("message") for skip in suite.iter("skipped")] == ["allowed"]
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@sampled("module_import")
 @pytest.mark.parametrize("kind", ["call", "module_import", "expected_failure"])
 def test_one_skip_in_a_worker_fails_the_run(kind, tmp_path):
     sources = {"test_skipped.py": SKIPPED[kind], "test_passed.py": "def test(): pass"}
@@ -60,7 +62,7 @@ def test_one_skip_in_a_worker_fails_the_run(kind, tmp_path):
     assert code == 1
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_skips_are_only_reported_in_other_ci_systems(tmp_path):
     sources = {f"test_{kind}.py": source for kind, source in SKIPPED.items()}
     code, suite = run_pytest(tmp_path, sources, CI="true", GITHUB_ACTIONS="true")

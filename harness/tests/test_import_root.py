@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.tests.installation import ROOT
 
 pytestmark = pytest.mark.long
@@ -15,7 +16,7 @@ FOLDER = "spec/raft_tla"
 FILE = min((ROOT / FOLDER).glob("tests/test_*.py")).relative_to(ROOT)
 
 
-@pytest.mark.nightly_except("folder")
+@sampled("folder")
 @pytest.mark.parametrize(
     ("cwd", "arguments", "is_collected"),
     [

@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -66,7 +67,7 @@ class Summary(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A named command line whose result is a verdict.
+    """A named command line whose result is a verdict. It may begin with ``NAME=VALUE``, as in a shell.
 
     With ``summarize``, the command is run with ``--json``. Without, the exit code alone is the verdict. ``needs``
     names the earlier checks whose files it reads.
@@ -81,7 +82,9 @@ class Check:
 
 async def run_check(check: Check, folder: Path) -> CheckResult:
     """Run the check, with its log in ``folder``. Cancellation stops all of its processes."""
-    program, *arguments = shlex.split(check.command)
+    words = shlex.split(check.command)
+    variables = dict(word.split("=", 1) for word in takewhile(lambda word: word not in PROGRAMS, words))
+    program, *arguments = words[len(variables) :]
     argv = [*PROGRAMS[program], *arguments, *(["--json"] if check.summarize else [])]
     log_path = folder / (re.sub(r"[^\w.]+", "-", check.name) + ".log")
     started = trio.current_time()
@@ -91,6 +94,7 @@ async def run_check(check: Check, folder: Path) -> CheckResult:
         with log_path.open("wb") as log, tempfile.TemporaryFile() as output, trio.move_on_after(check.timeout_s):
             process = await trio.run_process(
                 argv,
+                env=os.environ | variables,
                 stdin=subprocess.DEVNULL,
                 stdout=output if check.summarize else log,
                 stderr=log,

@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
@@ -54,7 +55,7 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("lose-unsynced")
+@sampled("lose-unsynced")
 @pytest.mark.parametrize(
     "arguments",
     [

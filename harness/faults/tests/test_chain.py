@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.campaign.real.suspects import read_timeline
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.proxy import Direction
@@ -150,7 +151,7 @@ def test_an_impossible_chain_is_rejected(entry, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("finds-bug")
+@sampled("finds-bug")
 @pytest.mark.parametrize(
     ("chain", "options", "verdict"),
     [({}, ["--option", "bug"], "invalid"), ({}, [], "valid"), (None, ["--option", "bug"], "valid")],

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.workloads.expiry import EXPIRED
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.draw import ADDED_SCENARIOS
@@ -54,7 +55,7 @@ CAUGHT = (
 """Each bug, a plan that exposes it, and the properties that may reveal it."""
 
 
-@pytest.mark.nightly_except("definite-failure", "log-never-synced", "kept-bytes")
+@sampled("definite-failure", "log-never-synced", "kept-bytes")
 @pytest.mark.parametrize(("bug", "plan", "properties"), CAUGHT, ids=[bug.name for bug, *_ in CAUGHT])
 def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, properties):
     def failing(seed):

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.report.tests.records import show
 from telegraft.harness.systems import registry
 
@@ -125,7 +126,7 @@ def test_node_js_runs_without_io_uring(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("journal-ignores-errors")
+@sampled("journal-ignores-errors")
 @pytest.mark.parametrize(
     ("mode", "faults", "verdict"),
     [

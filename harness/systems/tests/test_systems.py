@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 
 from linearizability.verdict import EXIT_CODES
 from telegraft.dev.seed_search import seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.system import Chat
@@ -639,7 +640,7 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("-valid")
+@sampled("-valid")
 @pytest.mark.parametrize(
     ("bug", "verdict", "more"),
     [

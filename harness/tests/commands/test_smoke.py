@@ -1,4 +1,4 @@
-"""One short run of every command, in a real process and with fixed seeds: ``make test-smoke``.
+"""One short run of every command, in a real process and with fixed seeds.
 
 The commands are those of the wheel, installed without extras. Each must work there, or name the extra that it needs.
 
@@ -17,6 +17,7 @@ import subprocess
 import termios
 import time
 import urllib.request
+from collections import defaultdict
 from contextlib import ExitStack
 from xml.etree import ElementTree
 
@@ -81,12 +82,24 @@ class Shell:
         return f"http://{http}"
 
 
+RUN_BY = defaultdict(set)
+"""The commands that each test promises to run."""
+
+
+def runs(*commands):
+    def decorate(test):
+        RUN_BY[test.__name__].update(commands)
+        return pytest.mark.long(test)
+
+    return decorate
+
+
 @pytest.fixture
 def shell(request, installation, tmp_path):
     with ExitStack() as exit_stack:
         shell = Shell(tmp_path, installation.variables(), exit_stack)
         yield shell
-    for command in (command for mark in request.node.iter_markers("smoke") for command in mark.args):
+    for command in RUN_BY[request.node.originalname]:
         assert any(f"{line} ".startswith(f"{command} ") for line in shell.lines), f"{command} was not run"
 
 
@@ -119,13 +132,12 @@ def commands_of(command, *path):
 
 
 def test_every_command_has_a_smoke_test():
-    marks = [mark for test in globals().values() for mark in getattr(test, "pytestmark", ())]
-    covered = {command for mark in marks if mark.name == "smoke" for command in mark.args}
+    covered = set().union(*RUN_BY.values())
     commands = commands_of(typer.main.get_command(build()))
     assert covered | set(filter(is_run_by_a_page, commands)) == commands
 
 
-@pytest.mark.smoke
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("line", "extra"),
     [
@@ -140,20 +152,20 @@ def test_command_without_its_extra_names_it(shell, line, extra):
     shell.run(line.format(port=listener.getsockname()[1]), exit_code=2, error=f"pip install 'telegraft[{extra}]'")
 
 
-@pytest.mark.smoke("verify", "model prove")
+@runs("verify", "model prove")
 def test_checks_without_their_solvers_are_unknown_and_name_the_extra(shell):
     (contracts,) = shell.json("verify --only contracts", exit_code=3)["checks"]
     assert "`verify` extra" in contracts["reason"]
     assert "`verify` extra" in shell.json("model prove --profile liveness-repair", exit_code=3)["reason"]
 
 
-@pytest.mark.smoke("model chat")
+@runs("model chat")
 def test_check_of_the_chat_rules_loads(shell):
     """It has no short size, and ``make verify`` runs it whole. It reads the size after its imports."""
     shell.run("model chat --size none", exit_code=2, error="deep")
 
 
-@pytest.mark.smoke("download", "files usage", "files list", "files remove")
+@runs("download", "files usage", "files list", "files remove")
 def test_file_is_sent_downloaded_and_removed(shell):
     url = shell.configure("node", 1)
     shell.environment = {**shell.environment, "TELEGRAFT_URL": url}
@@ -170,13 +182,13 @@ def test_file_is_sent_downloaded_and_removed(shell):
     assert shell.json("files usage --user ann")["used_bytes"] == 0
 
 
-@pytest.mark.smoke("push-key")
+@runs("push-key")
 def test_push_key_is_created_with_the_extra(shell, installation):
     shell.environment = installation.variables(installation.addition("push"))
     assert "push_key_file" in shell.run("push-key push.pem")
 
 
-@pytest.mark.smoke("manual")
+@runs("manual")
 def test_manual_prints_an_installed_page(shell):
     assert shell.run("manual operations/recovery") == (DOCS / "operations/recovery.md").read_text()
     assert shell.run("manual examples/services/etcd.toml") == (DOCS / "examples/services/etcd.toml").read_text()
@@ -184,14 +196,14 @@ def test_manual_prints_an_installed_page(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("harness day")
+@runs("harness day")
 def test_scripted_day_passes(shell):
     assert shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")["day_passed"]
     assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("harness run", "certs")
+@runs("harness run", "certs")
 def test_secured_run_is_valid_and_writes_ci_reports(shell):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
@@ -203,7 +215,7 @@ def test_secured_run_is_valid_and_writes_ci_reports(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("harness run", "harness replay")
+@runs("harness run", "harness replay")
 def test_an_injected_bug_is_found_and_replayed(shell):
     line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --junit junit.xml"
     assert shell.json(line, exit_code=1)["verdict"] == "invalid"
@@ -212,7 +224,7 @@ def test_an_injected_bug_is_found_and_replayed(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("harness simulate")
+@runs("harness simulate")
 def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     """Two seeds pass, but cannot reach every required event."""
     record = shell.json("harness simulate --seeds 1..2 --jobs 1 --junit junit.xml", exit_code=3)
@@ -222,14 +234,14 @@ def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("harness run", "harness new-system")
+@runs("harness run", "harness new-system")
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
     assert shell.json("harness run --system chat --seed 1 --duration 8 --faults kill --no-report")["faults"]["kill"] > 0
 
 
-@pytest.mark.smoke("model explore", "model replay", "model why")
+@runs("model explore", "model replay", "model why")
 def test_path_from_the_state_browser_can_be_replayed(shell):
     (port,) = free_ports(1)
     shell.start(f"model explore --profile election --port {port}")
@@ -239,7 +251,7 @@ def test_path_from_the_state_browser_can_be_replayed(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("bench load", "bench compare", "bench peers")
+@runs("bench load", "bench compare", "bench peers")
 def test_load_results_can_be_saved_and_compared(shell):
     short = "--workload send --clients 2 --duration 0.5 --warm-up 0"
     (shell.folder / "load.json").write_text(shell.run(f"bench load --nodes 1 {short} --json"))
@@ -251,7 +263,7 @@ def test_load_results_can_be_saved_and_compared(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("bench growth")
+@runs("bench growth")
 def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     found = shell.json("bench growth --quick --messages 300")
     assert found["sizes"] == [300]
@@ -259,7 +271,7 @@ def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("bench files")
+@runs("bench files")
 def test_benchmark_of_files_stores_and_downloads_them(shell):
     found = shell.json("bench files --mib 25 --rounds 1 --duration 0.2")
     figures = {figure["name"]: figure for figure in found["figures"]}
@@ -268,14 +280,14 @@ def test_benchmark_of_files_stores_and_downloads_them(shell):
 
 
 @pytest.mark.nightly
-@pytest.mark.smoke("bench core", "bench model", "bench check", "bench client", "bench harness")
+@runs("bench core", "bench model", "bench check", "bench client", "bench harness")
 def test_quick_benchmarks_report_figures(shell):
     for line in ("core --trials 1", "model --jobs 1", "check --only reading", "client"):
         assert shell.json(f"bench {line} --quick")["figures"]
     assert shell.json("bench harness --system chat --rounds 1 --duration 2")["figures"]
 
 
-@pytest.mark.smoke("cluster up", "chat", "send")
+@runs("cluster up", "chat", "send")
 def test_terminal_chat_registers_a_user_who_can_send(shell):
     port = contiguous_ports(6)
     shell.start(f"cluster up --nodes 1 --http-port {port} --peer-port {port + 3}")
@@ -301,10 +313,10 @@ def test_terminal_chat_registers_a_user_who_can_send(shell):
     assert shell.run(f"send {chat_id} --user ann --cluster {url}", stdin="passed\n") == "2\n"
 
 
-@pytest.mark.smoke(
+@runs(
     "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "recover", "doctor", "cluster health"
 )
-@pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove", "cluster compare")
+@runs("member list", "member add", "member promote", "member replace", "member remove", "cluster compare")
 def test_cluster_can_be_changed_backed_up_and_restored(shell):
     urls = {1: shell.configure("node1", 1, chat_process="separate")}
     shell.run("validate --config node1.toml")
@@ -333,10 +345,10 @@ def test_cluster_can_be_changed_backed_up_and_restored(shell):
     assert "No acknowledged write is lost" in shell.run("recover best.backup --config restored.toml")
 
 
-@pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
-@pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
-@pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out", "auth new-claim")
-@pytest.mark.smoke("auth join-link", "auth join-links", "auth revoke-link")
+@runs("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
+@runs("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
+@runs("auth token", "auth sessions", "auth end", "auth log-out", "auth new-claim")
+@runs("auth join-link", "auth join-links", "auth revoke-link")
 def test_auth_commands_work_on_a_real_node(shell):
     url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
     shell.run("init --config node.toml")

@@ -29,6 +29,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.asgi import call
@@ -245,7 +246,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
     assert created == [name for later in (5, 6, 9, 10, 12, 13) for name in (*ADDITIONS[later], None)]
 
 
-@pytest.mark.nightly_except("format_1", "format_7")
+@sampled("format_1", "format_7")
 @pytest.mark.parametrize("released", MIGRATED, ids=lambda folder: folder.name)
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.tests.local_cluster import PATIENCE_S
 from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, recorded_parameters, unpack
@@ -65,7 +66,7 @@ RUNS = [
 
 WITH_LOAD = [SavedRun(archive, "project/runs/load/*", "valid") for archive in PROJECTS if version(archive) >= (0, 10)]
 
-oldest_and_newest = pytest.mark.nightly_except("format_1/", PROJECTS[-1].name)
+oldest_and_newest = sampled("format_1/", PROJECTS[-1].name)
 
 
 @pytest.fixture
@@ -111,7 +112,7 @@ def test_the_report_shows_the_recorded_verdict_and_leaves_it_unchanged(run: Save
     assert read(folder / "verdict.json") == recorded
 
 
-@pytest.mark.nightly_except(PROJECTS[-1].name)
+@sampled(PROJECTS[-1].name)
 @pytest.mark.parametrize("run", RUNS, ids=str)
 def test_a_replay_has_the_recorded_parameters_and_schedule(run: SavedRun, folder: Path, tmp_path: Path):
     params = recorded_parameters(folder)
@@ -139,14 +140,14 @@ def test_a_replay_has_the_recorded_parameters_and_schedule(run: SavedRun, folder
     assert includes(read(out / "latest" / "schedule.json"), read(folder / "schedule.json"))
 
 
-@pytest.mark.nightly_except("format_1/")
+@sampled("format_1/")
 @pytest.mark.parametrize("run", TRACED, ids=str)
 def test_the_traces_and_the_history_alone_are_valid(folder: Path):
     assert result_of("check", folder / "history.jsonl", "--model", "chat")["verdict"] == "valid"
     assert result_of("model", "trace", folder)["verdict"] == "valid"
 
 
-@pytest.mark.nightly_except(PROJECTS[-1].name)
+@sampled(PROJECTS[-1].name)
 @pytest.mark.parametrize("run", WITH_LOAD, ids=str)
 def test_a_run_with_load_replays_to_its_verdict_and_has_none_from_its_history(run, folder: Path, tmp_path: Path):
     assert result_of("check", folder, exit_code=3)["verdict"] == "unknown"

@@ -15,7 +15,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
 from telegraft.harness.tests.deployment.single_node import single_node
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 NOTICES = ".task-notices"
 MAY_HAVE = "This may have taken effect."

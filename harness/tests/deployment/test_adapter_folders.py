@@ -17,7 +17,7 @@ SCHEDULE = [{"family": "kill", "target": "all", "start_s": start_s, "duration_s"
 """Short and early: the only node needs seconds to recover on a busy machine, and must then serve enough operations."""
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 @pytest.mark.parametrize("system", ["redis", "postgresql"])
 def test_a_server_survives_power_losses_in_a_folder_with_an_awkward_name(system):
     if missing := load(system)().missing():
@@ -34,7 +34,7 @@ def test_a_server_survives_power_losses_in_a_folder_with_an_awkward_name(system)
     assert record["faults"] == {"kill": len(SCHEDULE)}
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_galera_resumes_after_its_nodes_were_killed_at_different_times(tmp_path):
     if missing := load("mariadb")().missing():
         pytest.skip(missing)

@@ -5,7 +5,7 @@ import pytest
 from telegraft.harness.tests.deployment.nginx import Nodes, nginx
 from telegraft.harness.tests.deployment.programs import program
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 SEND_OVER_SOCKET = """() => new Promise((resolve, reject) => {
   const { token } = JSON.parse(localStorage.getItem("telegraft.session"));

@@ -15,7 +15,7 @@ from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S, Engine
 from telegraft.impl.cli.certificates import Authority
 from telegraft.impl.runtime.version import version
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 DATA = "/var/lib/telegraft"
 PASSWORD = "a long password\n"

@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment.nginx import is_listening, running, wait
 from telegraft.harness.tests.deployment.programs import program
 from telegraft.harness.tests.deployment.single_node import single_node
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 ENTER = "\ue007"
 OFFLINE = {"network.dns.disabled": True, "network.proxy.type": 0}  # so that it does not contact its vendor's services

@@ -10,7 +10,7 @@ from telegraft.harness.bench.load.cluster import temporary_cluster
 from telegraft.harness.tests.deployment.programs import program
 from telegraft.impl.api.openapi import OPERATIONS
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PROGRAM = Path(__file__).with_name("generated_client_program.py")
 CONFIG = {"post_hooks": [], "content_type_overrides": {"application/x-ndjson": "application/octet-stream"}}

@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment import base_image
 from telegraft.harness.tests.deployment.buildah import Buildah, WorkingContainer
 from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S, Engine, require_namespaces
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 REQUIRED_VARIABLES = {
     "TELEGRAFT_CLUSTER": "chat",

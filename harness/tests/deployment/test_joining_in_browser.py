@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import wait_until
 from telegraft.harness.tests.deployment.single_node import single_node
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 # Playwright has granted the permission. The page sees that only once it has asked.
 ASK_FIRST = """Object.defineProperty(Notification, "permission", { get: () => localStorage.permission ?? "default" });

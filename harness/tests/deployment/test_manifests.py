@@ -28,7 +28,7 @@ def edited(file, folder, old, new):
     return folder / file.name
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_the_compose_file_is_valid(tmp_path):
     done = manifests.compose_config(DEPLOY / "compose.yaml")
     assert (done.returncode, done.stderr) == (0, "")
@@ -36,7 +36,7 @@ def test_the_compose_file_is_valid(tmp_path):
     assert (broken.returncode != 0, "readonly" in broken.stderr) == (True, True)
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_the_kubernetes_manifests_are_valid(tmp_path):
     pytest.importorskip("kubernetes_validate", reason="needs the extra `deploy`: pip install -e '.[deploy]'")
     validate, folder = [f"{sysconfig.get_path('scripts')}/kubernetes-validate", "--strict"], DEPLOY / "kubernetes"
@@ -46,7 +46,7 @@ def test_the_kubernetes_manifests_are_valid(tmp_path):
     assert (broken.returncode != 0, "startProbe" in broken.stdout) == (True, True)
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_the_systemd_unit_is_valid(tmp_path):
     verify = [program("systemd-analyze"), "verify"]
     installed = edited(UNIT, tmp_path, "/opt/telegraft/bin/telegraft", sys.executable)  # the program must exist
@@ -55,7 +55,7 @@ def test_the_systemd_unit_is_valid(tmp_path):
     assert "ProtectSytem" in run(*verify, edited(installed, tmp_path, "ProtectSystem", "ProtectSytem")).stdout
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_the_backup_timer_and_its_service_are_valid(tmp_path):
     verify = [program("systemd-analyze"), "verify"]
     timer = UNIT.with_name("telegraft-backup.timer")

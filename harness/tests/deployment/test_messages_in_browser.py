@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment.accessibility import axe_violations, sma
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
 from telegraft.harness.tests.deployment.programs import program
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PASSWORD = "kq7 zebra wolke 91"
 TOP = "(id) => document.getElementById(id).getBoundingClientRect().top"

@@ -86,7 +86,7 @@ def promtool(*arguments, text=None):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 @pytest.mark.parametrize(
     "arguments", ["check config prometheus.yml", "check rules --lint-fatal alerts.yml", "test rules alerts_test.yml"]
 )
@@ -101,7 +101,7 @@ def metrics_text(cluster, node):
         return response.read().decode()
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 @pytest.mark.parametrize("tls", [False, True])
 def test_promtool_checks_the_metrics_of_the_leader_and_the_followers(tmp_path, tls):
     program("promtool")
@@ -135,7 +135,7 @@ def scraping(cluster, folder):
             process.kill()
 
 
-@pytest.mark.deploy
+@pytest.mark.external
 def test_prometheus_answers_every_query_and_alerts_on_killed_nodes(tmp_path):
     program("prometheus")
     cluster = Cluster(tmp_path, tls=True)

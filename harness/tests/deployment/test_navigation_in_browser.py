@@ -9,7 +9,7 @@ from telegraft.dev.browser.user import RECORD_NOTIFICATIONS
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.programs import program
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 WAIT_MS = 60_000
 SHARE_NOTIFICATIONS = "window.notified = { push: (text) => shareNotification(text) }"

@@ -19,7 +19,7 @@ from telegraft.impl.client.errors import OutcomeUnknown
 from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.http.limits import BATCH_MAX_BYTES, LOGIN_LIMIT_PER_ADDRESS
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PASSWORD = "kq7 zebra wolke 91"
 

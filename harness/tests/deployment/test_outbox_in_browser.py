@@ -13,7 +13,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.test_tabs_in_browser import FLAGS, Reader, wait_for_message
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 USER_NUMBERS = count()
 MESSAGES = "**/messages/*"

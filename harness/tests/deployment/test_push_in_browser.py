@@ -22,7 +22,7 @@ from telegraft.harness.tests.deployment.programs import program
 from telegraft.harness.tests.deployment.single_node import single_node
 from telegraft.impl.cli.push_key import create_key
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PUSH_MANAGER = """((subscription) => {
   const current = () => localStorage.subscribed && {

@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listen
 from telegraft.harness.tests.deployment.programs import output_of, program
 from telegraft.impl.client.sync import SyncClient
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PASSWORD = "kq7 zebra wolke 91"
 

@@ -14,7 +14,7 @@ from telegraft.harness.chat.registration import claim_secret
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.programs import program
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 NODES = (1, 2, 3)
 LOGIN = {"username": "ann", "password": "seven green teapots"}

@@ -10,7 +10,7 @@ from telegraft.harness.tests.deployment.control_plane import Namespace, control_
 from telegraft.harness.tests.deployment.nginx import running, wait_until
 from telegraft.harness.tests.deployment.programs import DEPLOY
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 SCRIPT = DEPLOY / "kubernetes" / "rollout.sh"
 NUMBERS = count()

@@ -16,7 +16,7 @@ from telegraft.impl.cli.app import build
 from telegraft.model_checks.cli.tests.page_command import command_of
 from telegraft.model_checks.cli.tests.test_model_file import TANK
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 DBM = shlex.quote(str(Path(__file__).resolve().parents[3] / "docs/examples/stores/dbm.toml"))
 

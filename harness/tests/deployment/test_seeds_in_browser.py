@@ -8,7 +8,7 @@ from telegraft.dev.browser.check import main
 from telegraft.dev.browser.patches import BUGS
 from telegraft.harness.tests.deployment.programs import program
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 FINDINGS = {
     "empty-after-edits": (3, r"page shows none of the \d+ rows"),

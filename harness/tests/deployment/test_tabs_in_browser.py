@@ -11,7 +11,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.test_navigation_in_browser import register
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 HOST = "chat"
 """Neither a secure origin, nor a member's URL from which the page would fail over."""

@@ -18,7 +18,7 @@ from telegraft.harness.tests.deployment.accessibility import axe_violations, sma
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 HEBREW = "שלום לכולם!"
 MARKDOWN = """**Plan** for *today*, see [the notes](https://example.org/notes):

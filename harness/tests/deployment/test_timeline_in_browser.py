@@ -12,7 +12,7 @@ from linearizability.report.tests.fixtures import HOSTILE, MS, done, history
 from linearizability.report.tests.test_violation_counts import in_sequence
 from telegraft.harness.tests.deployment.chromium import chromium
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 ELEMENTS = list(range(40_000_000, 40_000_300))
 

@@ -20,7 +20,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.impl.ui.web.scripts import MODULES
 from telegraft.impl.ui.web.static_files import assets, served
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 NEW = 1
 OLD = 2

@@ -12,7 +12,7 @@ from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, is_listening, wait_until
 from telegraft.harness.tests.deployment.test_navigation_in_browser import register
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 READS = re.compile(r"/v1/(chats|search|users/me)")
 

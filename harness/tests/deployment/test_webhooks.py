@@ -14,7 +14,7 @@ from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listen
 from telegraft.harness.tests.deployment.programs import DEPLOY, program
 from telegraft.impl.client.sync import SyncClient
 
-pytestmark = pytest.mark.deploy
+pytestmark = pytest.mark.external
 
 PAGE = (DEPLOY.parent / "docs/chat/webhooks.md").read_text(encoding="utf-8")
 CREATE, POST = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)

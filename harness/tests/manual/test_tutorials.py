@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.tests.installation import USER_MODULES, write_files
 from telegraft.harness.tests.local_cluster import contiguous_ports
@@ -30,7 +31,7 @@ def on_free_ports(page):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("chat/", "histories/", "embedding/", "models", "own_protocol")
+@sampled("chat/", "histories/", "embedding/", "models", "own_protocol")
 @pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
 def test_commands_print_what_the_page_shows(name, installation, tmp_path):
     page = (DOCS / name).read_text("utf-8").partition(HARNESS_SECTION)[0]

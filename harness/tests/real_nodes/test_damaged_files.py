@@ -10,6 +10,7 @@ from typing import NamedTuple
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME, DATA_DIR, SIMULATED_LIMITS, SimulatedCluster
 from telegraft.harness.simulation.disk import SimulatedDisk
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
@@ -185,7 +186,7 @@ def test_table_has_every_file_of_a_data_directory(scenes):
         assert {name for file in FILES for name in names_of(file, files)} == set(files)
 
 
-@pytest.mark.nightly_except("flipped")
+@sampled("flipped")
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize(("file", "damaged", "voters"), CASES)
 def test_damaged_file_loses_no_write_that_has_a_copy(scenes, tmp_path, capfd, file, damaged, voters, damage):

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, closing
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.asgi import call
@@ -165,7 +166,7 @@ async def test_one_survivor_keeps_an_acknowledged_write_that_it_did_not_know_to_
         assert len(set(new.digests().values())) == 1
 
 
-@pytest.mark.nightly_except("0-True")
+@sampled("0-True")
 @pytest.mark.parametrize("is_started_first", [False, True])
 @pytest.mark.parametrize("leaders_turn", [0, 2])
 async def test_volume_snapshots_taken_seconds_apart_are_recovered(

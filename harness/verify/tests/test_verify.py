@@ -9,6 +9,7 @@ import typer
 from typer.testing import CliRunner
 
 from telegraft.dev.mutation.project_copy import ProjectCopy
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cli import register
 from telegraft.harness.tests.command_lines import mistake_in
 from telegraft.harness.tests.installation import ROOT
@@ -213,7 +214,7 @@ def broken_contract(request, tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("shorter log")
+@sampled("shorter log")
 async def test_a_bug_in_the_core_is_found_and_its_rule_is_named(broken_contract, tmp_path):
     contracts = checks.contracts()
     one_contract = replace(contracts, command=f"{contracts.command} --target {broken_contract}")

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.runtime.output import EXIT_CRASHED
 from telegraft.impl.transport.tests.endpoints import free_port
 
@@ -88,7 +89,7 @@ def run(script, folder):
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-@pytest.mark.nightly_except("_step_task")
+@sampled("_step_task")
 @pytest.mark.parametrize(
     "method", ["InnerLoop._run", "InnerLoop._step_task", "InnerLoop.after_task_step", "TheIOManager.get_events"]
 )

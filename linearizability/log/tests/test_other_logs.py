@@ -24,6 +24,7 @@ from linearizability.models.monitoring import run_monitor
 from linearizability.search import ENGINES
 from linearizability.search.tests.comparison import PARTS
 from linearizability.tests.brute_force import explainable
+from telegraft.dev.sizes import sampled
 
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 
@@ -70,7 +71,7 @@ def compare(name: str, seeds: range) -> Counter[str]:
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("group-log")
+@sampled("group-log")
 @pytest.mark.parametrize("name", CASES)
 def test_the_log_check_agrees_with_the_search_and_brute_force(name: str) -> None:
     case = CASES[name]

@@ -10,6 +10,7 @@ from linearizability.models import find
 from linearizability.online import check_scheduler
 from linearizability.online.tests.recordings import events
 from linearizability.search.frontier import Frontier
+from telegraft.dev.sizes import sampled
 from telegraft.harness.bench.histories.concurrent_clients import Shape, history
 from telegraft.harness.bench.histories.objects import SUBJECTS
 
@@ -94,7 +95,7 @@ def follow_to_the_end(name, count, monkeypatch, unknown, clients=4):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("register")
+@sampled("register")
 @pytest.mark.parametrize("name", ["register", "queue", "map", "mutex"])
 def test_a_violation_after_a_long_history_takes_bounded_work(name, monkeypatch):
     follower = follow_to_the_end(name, 700, monkeypatch, 0.0 if name == "mutex" else 0.01)
@@ -105,7 +106,7 @@ def test_a_violation_after_a_long_history_takes_bounded_work(name, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("kv", "multi-register")
+@sampled("kv", "multi-register")
 @pytest.mark.parametrize("name", ["counter", "kv", "multi-register"])
 def test_many_clients_with_lost_replies_need_no_full_check(name, monkeypatch):
     """All orders are followed to the end, so the violation is seen without a check of the whole."""

@@ -24,6 +24,7 @@ from linearizability.online.tests.recordings import Recording, drawn, lines_of
 from linearizability.tests.histories import SUBJECTS
 from linearizability.tests.layouts import LAYOUTS, json_lines
 from linearizability.tests.support import sequence
+from telegraft.dev.sizes import sampled
 
 
 def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Verdict]:
@@ -46,7 +47,7 @@ def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Ver
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("register", "log")
+@sampled("register", "log")
 @pytest.mark.parametrize("name", [*SUBJECTS, "log", "logs"])
 def test_following_stops_exactly_at_the_first_violation(name: str, tmp_path: Path) -> None:
     model = SUBJECTS[name].model() if name in SUBJECTS else find(name)

@@ -12,6 +12,7 @@ from linearizability.models.tests.monitor_support import sequential
 from linearizability.online import check_scheduler
 from linearizability.online.follow import StopReason, follow
 from linearizability.online.tests.recordings import Recording, drawn, lines_of
+from telegraft.dev.sizes import sampled
 from telegraft.harness.bench.histories.concurrent_clients import Shape, json_lines
 from telegraft.harness.bench.histories.violations import MODELS, with_violation
 
@@ -82,7 +83,7 @@ def test_lines_read_during_a_search_are_checked_after_it(name, tmp_path, monkeyp
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("kv", "stack")
+@sampled("kv", "stack")
 @pytest.mark.parametrize("name", MODELS)
 def test_every_model_stops_at_a_plain_violation(name, tmp_path, monkeypatch):
     # The clock stands still, so no timeout ends the search for a better reason.

@@ -11,6 +11,7 @@ from linearizability.online.incremental_check import IncrementalCheck
 from linearizability.online.tests.recordings import ended, events
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.support import long_except
+from telegraft.dev.sizes import sampled
 
 HISTORIES = 80
 
@@ -43,7 +44,7 @@ def follow(model, operations):
     return None
 
 
-@pytest.mark.nightly_except("register", "kv")
+@sampled("register", "kv")
 @pytest.mark.parametrize(
     "name", long_except("register", [name for name in SUBJECTS if name not in ("unique-ids", "set")])
 )

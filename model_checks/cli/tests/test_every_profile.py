@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks import profiles
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.saved_paths import find_model
@@ -52,7 +53,7 @@ def run(*arguments: str | File) -> Result:
     return CliRunner().invoke(model_app, [str(argument) for argument in arguments])
 
 
-@pytest.mark.nightly_except("figure-8", "chat")
+@sampled("figure-8", "chat")
 @pytest.mark.parametrize("name", NAMES)
 def test_a_path_is_saved_loaded_replayed_and_asked_about(
     name: str, tmp_path: File, monkeypatch: pytest.MonkeyPatch

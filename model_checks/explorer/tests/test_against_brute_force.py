@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
@@ -102,7 +103,7 @@ def reaches_last_state(strong: str) -> Eventually:
     )
 
 
-@pytest.mark.nightly_except("ab-250")
+@sampled("ab-250")
 @pytest.mark.parametrize(("strong", "seeds"), [("ab", 250), ("a", 600), ("ab", 600)])
 def test_strong_fairness_matches_brute_force(strong: str, seeds: int) -> None:
     steps = [(name, target) for name in ("a", "b", "idle") for target in range(STATES)]

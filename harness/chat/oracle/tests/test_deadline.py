@@ -10,6 +10,7 @@ import pytest
 from linearizability import UNKNOWN, Operation, Outcome, check, models
 from linearizability.command import Arguments, one_history
 from linearizability.limits import ITEMS_PER_TICK, Limits
+from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.oracle import chat_model
 
 pytestmark = pytest.mark.long
@@ -73,7 +74,7 @@ def with_another_chat() -> list[Operation]:
     return [*(send(n, 6) for n in range(3, MANY)), *seen, length(2 * MANY, 8 * MANY, MANY - 2)]
 
 
-@pytest.mark.nightly_except("one_transaction")
+@sampled("one_transaction")
 @pytest.mark.parametrize("odd", [one_transaction, no_message_shown, strangers_first, with_another_chat])
 def test_check_of_an_unusual_history_keeps_its_deadline(odd: Callable[[], list[Operation]]) -> None:
     operations = user_and_chats() + odd()

@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from telegraft.dev.seed_search import seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.workloads import chat
 from telegraft.harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
@@ -157,7 +158,7 @@ async def test_a_service_that_forgets_its_stored_responses_is_detected(
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("kept-text")
+@sampled("kept-text")
 @pytest.mark.parametrize("bug", [KEPT_SEAT, MUTINY, KEPT_TEXT], ids=lambda bug: bug.name)
 async def test_a_service_that_ignores_permissions_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug, monkeypatch: pytest.MonkeyPatch

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from telegraft.dev.seed_search import seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.workloads.revoked_subscribers import SessionSubscriber
 from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers, first_wrong_delivery, missing_delivery
 from telegraft.impl.api.tests.subscription_server import subscription_server
@@ -284,7 +285,7 @@ ANSWERS_FROM_THE_PAST = Bug(
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("doubled")
+@sampled("doubled")
 @pytest.mark.parametrize(
     ("bug", "what"),
     [

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.network.links import CLIENTS
 from telegraft.harness.cluster.network.proxy import BOTH
 from telegraft.harness.cluster.network.tests.virtual_networks import (
@@ -259,14 +260,14 @@ LIMITED_FAULTS = [
 ]
 
 
-@pytest.mark.nightly_except("Forwarded", "Proxied")
+@sampled("Forwarded", "Proxied")
 @pytest.mark.parametrize("kind", NETWORKS)
 async def test_fault_affects_only_its_nodes_ports_and_directions(autojump_clock, kind):
     for fault in LIMITED_FAULTS:
         await check(kind, ROUTES, [fault], "aa", SHORT_STEP_S)
 
 
-@pytest.mark.nightly_except("ProxiedStreams-peers", "ForwardedSegments", "Datagrams-peers")
+@sampled("ProxiedStreams-peers", "ForwardedSegments", "Datagrams-peers")
 @pytest.mark.parametrize("route", FAULTS, ids=["peers", "clients"])
 @pytest.mark.parametrize("kind", NETWORKS)
 async def test_every_pair_of_faults_on_a_link_in_every_order(autojump_clock, kind, route):
@@ -299,7 +300,7 @@ async def test_cut_that_replaces_another_in_the_same_instant_holds_its_bytes(aut
             nursery.cancel_scope.cancel()
 
 
-@pytest.mark.nightly_except("Distant", "Segments")
+@sampled("Distant", "Segments")
 @pytest.mark.parametrize("kind", NETWORKS)
 async def test_delay_cut_and_reset_in_every_order(autojump_clock, kind):
     faults = [Delay(1), Cut(((1, 2),)), Cut(((2, 1),), resets=True)]

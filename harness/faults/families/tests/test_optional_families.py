@@ -10,6 +10,7 @@ from itertools import combinations
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
@@ -129,7 +130,7 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("partition")
+@sampled("partition")
 @pytest.mark.parametrize(
     ("right", "wrong", "faults", "output"),
     [

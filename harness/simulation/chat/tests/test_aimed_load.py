@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.workloads.subscriber_behavior import Behavior
@@ -32,7 +33,7 @@ def _keep_pages(original, machine, *arguments):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("subscribers")
+@sampled("subscribers")
 @pytest.mark.parametrize(
     ("patch", "audit_rate", "expected"),
     [

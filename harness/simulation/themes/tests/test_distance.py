@@ -4,6 +4,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSHOT
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.draw import CYCLE, draw_plan
@@ -77,7 +78,7 @@ CAUGHT = (
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("expired-read-index", "resent-snapshot-chunk", "confirmed-download-chunk", "stuck-leader")
+@sampled("expired-read-index", "resent-snapshot-chunk", "confirmed-download-chunk", "stuck-leader")
 @pytest.mark.parametrize(("mutant", "plan", "violated"), CAUGHT, ids=[mutant.name for mutant, *_ in CAUGHT])
 def test_plan_fails_with_the_injected_bug(mutant, plan, violated):
     with injected(mutant):

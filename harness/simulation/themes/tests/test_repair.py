@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.checks.repairs import OVERLAPPED, VOTE_RETURNED
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.draw import draw_plan
@@ -45,7 +46,7 @@ BUGS = {
 }
 
 
-@pytest.mark.nightly_except("alarm stays")
+@sampled("alarm stays")
 @pytest.mark.parametrize("name", BUGS)
 def test_theme_finds_injected_bug(name):
     patch, seeds, violated = BUGS[name]

@@ -8,6 +8,7 @@ from itertools import product
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_DEEP, TOO_LARGE
 from telegraft.harness.systems.service.tests.local_service import (
     PATIENCE_S,
@@ -365,7 +366,7 @@ async def test_operations_go_where_faults_reach_them_and_questions_go_past_the_f
         assert (len(advertised.requests), len(direct.requests)) == (2, 2)
 
 
-@pytest.mark.nightly_except("http")
+@sampled("http")
 @pytest.mark.parametrize("client", CLIENTS)
 async def test_cluster_is_healthy_only_if_every_node_says_so(tmp_path, client):
     async with local_service(tmp_path, "register", CLIENTS[client], nodes=2) as service:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines import namespaces
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
@@ -76,7 +77,7 @@ def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     assert record["verdict"] == verdict, record["reason"]
 
 
-@pytest.mark.nightly_except("power-loss")
+@sampled("power-loss")
 @pytest.mark.parametrize(("family", "outcome"), [("power-loss", "silent, then reset"), ("kill", "ended")])
 def test_only_a_power_loss_leaves_the_connections_of_a_peer_open(flags, tmp_path, family, outcome):
     # After a boot, no old connection occupies a port, so a server needs no SO_REUSEADDR.

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.checks.setup.other_runs import OtherRuns
 from telegraft.harness.cluster.machines import private_network
@@ -116,7 +117,7 @@ def test_separate_servers_are_invalid_with_advice(flags):
     assert "--nodes 1" in record["warnings"][0]
 
 
-@pytest.mark.nightly_except("forgets")
+@sampled("forgets")
 @pytest.mark.parametrize(("quirk", "verdict"), [("", "valid"), ("forgets", "invalid")])
 def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, quirk, verdict):
     (tmp_path / "data").mkdir()

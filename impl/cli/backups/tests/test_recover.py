@@ -11,6 +11,7 @@ from itertools import count
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
 from telegraft.impl.chat.snowflake import EPOCH_MS
@@ -484,7 +485,7 @@ class Crash(BaseException):
     pass
 
 
-@pytest.mark.nightly_except("crash")
+@sampled("crash")
 @pytest.mark.parametrize("stride", [7, pytest.param(1, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("error", [Crash(), OSError(errno.EIO, "Input/output error")], ids=["crash", "disk error"])
 def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, error, stride):

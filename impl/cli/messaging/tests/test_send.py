@@ -10,6 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from telegraft import SyncClient, Unsendable
+from telegraft.dev.sizes import sampled
 from telegraft.impl.cli.app import app
 from telegraft.impl.cli.messaging.send import decode_text
 from telegraft.impl.client.tests.addresses import refusing_address
@@ -136,7 +137,7 @@ def sending(url, *arguments):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("larger")
+@sampled("larger")
 @pytest.mark.parametrize(
     ("arguments", "cause"),
     [

@@ -11,6 +11,7 @@ from unittest.mock import patch
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from telegraft.harness.simulation.faults.file_damage import flip_last_write, snapshots_of
 from telegraft.impl.chat.commands import CreateUser, RemoveFiles
@@ -104,7 +105,7 @@ def files_with_secret(cluster):
     return [name for one in cluster.machines.values() for name, content in files_of(one).items() if SECRET in content]
 
 
-@pytest.mark.nightly_except("-1", "damaged_log", "state_diverged")
+@sampled("-1", "damaged_log", "state_diverged")
 @pytest.mark.parametrize("voters", [1, 3])
 @pytest.mark.parametrize("fault", CAUSES)
 async def test_after_a_repair_a_deleted_file_leaves_every_data_directory(tmp_path, virtual_clock, fault, voters):
@@ -347,7 +348,7 @@ async def test_copy_of_a_sole_voter_stays_until_it_can_take_a_snapshot(tmp_path,
         assert machine.raft.snapshots.newest_index == machine.node.status().applied_index
 
 
-@pytest.mark.nightly_except("1")
+@sampled("1")
 @pytest.mark.parametrize("voters", [1, 3])
 async def test_copy_stays_until_a_snapshot_has_been_read_back_whole(tmp_path, virtual_clock, voters):
     async with repaired(tmp_path, voters, keep_entries=0) as machine:

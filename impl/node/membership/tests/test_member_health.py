@@ -6,6 +6,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.node.membership.member_health import REPORT_KIND
 from telegraft.impl.node.service import MemberHealth, NotDone, cluster_status
 from telegraft.impl.node.tests.chatting import chatting
@@ -52,7 +53,7 @@ async def test_an_idle_cluster_is_healthy_through_any_node(tmp_path, virtual_clo
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("False", "stop")
+@sampled("False", "stop")
 @pytest.mark.parametrize("how", ["stop", "partition", "pause"])
 @pytest.mark.parametrize("is_learner", [False, True])
 async def test_a_failure_shows_at_once_and_is_logged_once(how, is_learner, tmp_path, virtual_clock):

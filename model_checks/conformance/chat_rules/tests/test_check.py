@@ -12,6 +12,7 @@ from functools import partial
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat import commands, text
 from telegraft.impl.chat.rules import (
     accounts,
@@ -364,7 +365,7 @@ def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("kept-bytes")
+@sampled("kept-bytes")
 @pytest.mark.parametrize("bug", IN_FILES)
 def test_the_command_finds_an_injected_bug_in_files(bug):
     evidence = {

@@ -11,6 +11,7 @@ from functools import cache
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.raft.events import Event
 from telegraft.impl.raft.follower import Follower
 from telegraft.impl.raft.leader import Leader
@@ -109,7 +110,7 @@ SEEN = {
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("vote-not-persisted")
+@sampled("vote-not-persisted")
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
 def test_an_injected_bug_is_not_an_edge(name: str, model: str) -> None:
     with injected(BUGS[name]):

@@ -9,6 +9,7 @@ from typing import get_args
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.conformance.program_logs import log_audit, search
 from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.model import LogModel
@@ -175,7 +176,7 @@ def test_brute_force_knows_every_kind_of_property():
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("Always", "EachStep")
+@sampled("Always", "EachStep")
 @pytest.mark.parametrize("kind", SAFETY_KINDS)
 def test_verdict_and_line_match_brute_force_whichever_step_is_forbidden(tmp_path, kind):
     cases = Counter()

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,
@@ -70,7 +71,7 @@ def step_like(trace: Recorded, wanted: Callable[[Record], Any]) -> Record:
 # --- what happened ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.nightly_except("faults")
+@sampled("faults")
 @pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases", "forgetting"])
 @pytest.mark.parametrize("nodes", [3])
 def test_traces_of_real_cores_are_valid(kind: str, nodes: int, tmp_path: Path) -> None:

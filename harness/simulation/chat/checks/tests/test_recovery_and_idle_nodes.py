@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.impl.node.disk.group_commit import LogWriter
@@ -63,7 +64,7 @@ def test_a_lost_wakeup_that_a_timer_hides_is_found():
     assert outcome_with(late).failure.property == "latency"
 
 
-@pytest.mark.nightly_except("oldest segment")
+@sampled("oldest segment")
 @pytest.mark.parametrize(
     ("replacement", "figure"),
     [

@@ -13,6 +13,7 @@ from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.support import long_except
+from telegraft.dev.sizes import sampled
 
 HISTORIES = 800
 
@@ -37,7 +38,7 @@ def test_verdict_matches_brute_force_on_more_histories(name):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("stack")
+@sampled("stack")
 @pytest.mark.parametrize("name", KINDS)
 def test_splitting_a_history_with_repeated_values_keeps_its_verdict(name):
     """The verdicts of the parts combine to the brute-force verdict on the whole history."""
