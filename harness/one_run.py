@@ -28,7 +28,7 @@ from telegraft.harness.params.base import Params
 from telegraft.harness.report import page
 from telegraft.harness.report.summary import headline
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import NO_LIMITS, C, Run, TimeLimits
+from telegraft.harness.run.phases import NO_LIMITS, Run, TimeLimits
 from telegraft.harness.saved_runs.run_folder import RunFolder, create, replay_command, saving_evidence
 from telegraft.harness.saved_runs.saved_verdict import ReportError
 from telegraft.harness.verdict.checker_process import HistoryCheck

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import Verdict
-from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
+from telegraft.harness.campaign.processes import NoResult, Results, RunnerError
 from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.relocation import Relocation

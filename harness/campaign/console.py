@@ -20,7 +20,7 @@ from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
-from telegraft.harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
+from telegraft.harness.campaign.processes import Jobs, Notice, Results, Runner
 from telegraft.impl.runtime.extras import missing_extra
 from telegraft.impl.runtime.output import (
     ERROR,

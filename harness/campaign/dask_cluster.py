@@ -19,7 +19,7 @@ from typing import Any
 
 import distributed
 
-from telegraft.harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError, take_finished
+from telegraft.harness.campaign.processes import LOOKAHEAD, NoResult, Results, Runner, RunnerError, take_finished
 from telegraft.harness.campaign.versions import differences, versions
 from telegraft.harness.message import joined
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
 
-from telegraft.harness.campaign.processes import NoResult, P, R, Runner
+from telegraft.harness.campaign.processes import NoResult, Runner
 
 ATTEMPTS = (1, 2, 4)
 """How many attempts each candidate gets, by round."""

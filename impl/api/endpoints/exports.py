@@ -18,7 +18,7 @@ from typing import Final
 
 from telegraft.impl.api import costs, error_mapping, schemas
 from telegraft.impl.api.auth.sessions import session_id_of
-from telegraft.impl.api.endpoints.base import EndpointGroup, Expected
+from telegraft.impl.api.endpoints.base import EndpointGroup
 from telegraft.impl.api.parameters import Caller, ChatId
 from telegraft.impl.api.routing import Operation
 from telegraft.impl.chat import commands

@@ -18,7 +18,7 @@ import structlog
 import trio
 
 from telegraft.impl.api import costs, error_mapping, schemas
-from telegraft.impl.api.endpoints.base import EndpointGroup, Expected, cut
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut
 from telegraft.impl.api.parameters import (
     AnyCaller,
     Caller,
