@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 from trio.testing import MockClock
 
-from telegraft.harness.tests.new_commands import unless_commands_are_new
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.fake_service import MESSAGE_ID, STATUS, WEBHOOK, FakeCluster, FakeService, default_reply
 from telegraft.impl.api.tests.generated_requests import SECRET, generate
@@ -229,7 +228,7 @@ def differences(results):
             yield f"{name}: {len(changed)} of {len(outcomes)} responses have changed, such as {changed[0]}"
 
 
-@unless_commands_are_new(pytest.mark.long)
+@pytest.mark.long
 async def test_responses_to_generated_requests_match_the_record(autojump_clock):
     changes = "\n".join(differences(await exchanges()))
     assert not changes, f"run make generate if these changes are intended:\n{changes}"

@@ -9,7 +9,6 @@ import pytest
 
 import telegraft
 from telegraft import Client, RequestInvalid
-from telegraft.harness.tests.new_commands import unless_commands_are_new
 from telegraft.impl.client.messages import as_logged
 from telegraft.impl.client.tests.clients import INVALID, client
 from telegraft.impl.client.tests.round_trips import assert_survives
@@ -74,7 +73,7 @@ def test_every_paged_method_has_an_iterator():
     assert {f"iter_{renamed.get(name, name)}" for name in paged} == iterators
 
 
-@unless_commands_are_new(pytest.mark.long)
+@pytest.mark.long
 async def test_iterators_yield_every_item_once_at_any_page_size():
     async with team() as (service, _, ann, bob):
         chat = service.chat
