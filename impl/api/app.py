@@ -10,6 +10,7 @@ from telegraft.impl.api.auth.sessions import Authenticator
 from telegraft.impl.api.common_headers import request_ids
 from telegraft.impl.api.dispatcher import RequestDispatcher
 from telegraft.impl.api.endpoints.base import Context
+from telegraft.impl.api.preloader import Preloader
 from telegraft.impl.api.quotas import Quotas
 from telegraft.impl.chat.service import ChatService
 from telegraft.impl.http.limits import GENERATED_ID_BYTES
@@ -33,6 +34,8 @@ def create_app(
     environment: Environment | None = None,
     max_file_mib: int = DEFAULT_MAX_FILE_MIB,
     file_quota_mib: int = DEFAULT_FILE_QUOTA_MIB,
+    preloader: Preloader | None = None,
+    load_metrics: Callable[[], object] = lambda: None,
 ) -> RequestDispatcher:
     """Create the application.
 
@@ -42,6 +45,7 @@ def create_app(
     ``quotas`` has no rate limits by default. ``proxies`` lists the addresses and CIDR ranges whose ``X-Forwarded-For``
     header is trusted. ``environment`` provides entropy and the thread for password hashes.
     ``max_file_mib`` and ``file_quota_mib`` are the node's options.
+    ``preloader`` runs ``load_metrics`` before the first call of ``metrics``, and loads the web UI.
     """
     environment = environment or Environment()
     subscriptions = getattr(service, "subscriptions", None)
@@ -58,6 +62,8 @@ def create_app(
         max_file_bytes=max_file_mib * 2**20,
         file_quota_bytes=file_quota_mib * 2**20,
         file_quotas=getattr(service, "file_quotas", None),
+        preloader=preloader or Preloader(),
+        load_metrics=load_metrics,
     )
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
 

@@ -120,7 +120,7 @@ class RequestDispatcher(Application):
             if binding is None and (alias := WEBHOOK_ALIAS.fullmatch(path)):
                 binding = self._bindings.find(head.method, f"/v1/webhooks/{alias['token']}", head.query)
             if binding is None:
-                response = self._without_operation(head, path, verdict)
+                response = await self._without_operation(head, path, verdict)
             else:
                 response = await self._serve(binding, head, channel, summary, path[binding.tail_start :])
         except Disconnected, Malformed:
@@ -236,7 +236,9 @@ class RequestDispatcher(Application):
             raise detached(refusal)
         return units
 
-    def _without_operation(self, head: Head, path: str, verdict: cross_site.Verdict) -> CompleteResponse | Response:
+    async def _without_operation(
+        self, head: Head, path: str, verdict: cross_site.Verdict
+    ) -> CompleteResponse | Response:
         """Answer a CORS preflight, or serve a file of the web UI. Raises ``Problem`` (404 or 405) for anything else."""
         if head.method == "OPTIONS" and verdict.cors_headers and head.values_of("Access-Control-Request-Method"):
             return CompleteResponse(204, _PREFLIGHT_LINES, b"")
@@ -245,6 +247,7 @@ class RequestDispatcher(Application):
         if static_files.exists(path):
             methods = ["GET", "HEAD"]
             if head.method in methods:
+                await self._context.preloader.load(static_files.modules)
                 return static_files.response(path, head.query, head.headers, self._leadership().urls)
 
         shown = redacted_target(path)[:200]

@@ -3,6 +3,7 @@
 import atexit
 import logging
 import sys
+import traceback
 from typing import TextIO, cast
 
 import structlog
@@ -20,6 +21,14 @@ def queue_default_log() -> None:
     stream.enqueue = queue.put
     atexit.register(queue.drain)
     structlog.configure(logger_factory=structlog.WriteLoggerFactory(cast("TextIO", stream)))
+
+
+def load_traceback_modules() -> None:
+    """Format a traceback, so that the first logged error imports no module on the event loop."""
+    try:
+        vars(sys.misspelled)  # type: ignore[attr-defined]  # suggestions for a name take a module of their own
+    except AttributeError:
+        traceback.format_exc()
 
 
 def configure_logging() -> None:

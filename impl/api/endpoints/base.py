@@ -13,6 +13,7 @@ from telegraft.impl.api import error_mapping, schemas
 from telegraft.impl.api.auth.passwords import Passwords
 from telegraft.impl.api.auth.sessions import read_locally
 from telegraft.impl.api.costs import JOB_STEP, Cost
+from telegraft.impl.api.preloader import Preloader
 from telegraft.impl.api.quotas import Quotas, Turn
 from telegraft.impl.api.rate_limiter import RateLimiter
 from telegraft.impl.api.routing import operations_of
@@ -60,6 +61,9 @@ class Context:
     """Reported if the service has no ``file_quotas``."""
     file_quotas: Callable[[Consistency], Awaitable[FileQuotas]] | None = None
     """Returns the leader's quota for files."""
+    preloader: Preloader = field(default_factory=Preloader)
+    load_metrics: Callable[[], object] = lambda: None
+    """Imports what ``metrics`` needs."""
 
     def now_ms(self) -> int:
         """Return the cluster's Unix time."""

@@ -45,6 +45,7 @@ class NodeEndpoints(EndpointGroup):
         """Get this node's metrics in Prometheus format."""
         if self._context.metrics is None:
             raise Problem(problems.NOT_FOUND, "This server has no metrics.")
+        await self._context.preloader.load(self._context.load_metrics)
         return Response(200, {"Content-Type": METRICS_MEDIA_TYPE}, self._context.metrics())
 
     @Operation("GET", "/livez", is_public=True, cost=costs.FREE)

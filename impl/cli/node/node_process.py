@@ -22,6 +22,7 @@ import trio
 
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.auth.sessions import Authenticator
+from telegraft.impl.api.preloader import Preloader
 from telegraft.impl.api.quotas import Quotas
 from telegraft.impl.chat.node.node import ACTIVE_USER_KIND, ChatNode
 from telegraft.impl.chat.store.database import StateUnusable
@@ -41,7 +42,7 @@ from telegraft.impl.runtime import event_loop
 from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS
-from telegraft.impl.runtime.log_config import configure_logging
+from telegraft.impl.runtime.log_config import configure_logging, load_traceback_modules
 from telegraft.impl.runtime.output import OUT, report_errors
 from telegraft.impl.runtime.processes.file_limit import RESERVED_FILES, open_file_limit
 from telegraft.impl.runtime.processes.hand_over import hand_over_timeout_s
@@ -153,6 +154,7 @@ def make_application(
     counters: HttpCounters,
     quotas: Quotas | None = None,
     environment: Environment | None = None,
+    preloader: Preloader | None = None,
 ) -> Application:
     """Create a node's HTTP application, including metrics."""
     static_files.assets()  # reads the files, which a request should not wait for
@@ -179,15 +181,24 @@ def make_application(
         environment=environment,
         max_file_mib=node.config.max_file_mib,
         file_quota_mib=node.config.file_quota_mib,
+        preloader=preloader,
+        load_metrics=metrics_renderer,
     )
 
 
 class NodeServer:
     """A chat node with its peer transport and its HTTP server: everything that runs in a node's process."""
 
-    def __init__(self, config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        environment: Environment,
+        node_class: type[ChatNode] = ChatNode,
+        preloader: Preloader | None = None,
+    ) -> None:
         """Load the certificates and recover the data directory. Raises one of ``OPERATOR_ERRORS``."""
         self._environment = environment
+        self._preloader = preloader
         self._peer_security = peer_security(config)
         self.https = https(config)
         self.node = node = node_class(config, environment)
@@ -206,7 +217,9 @@ class NodeServer:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports listen."""
         node = self.node
-        app = make_application(node, self.authenticator, self.network, self.counters, self.quotas, self._environment)
+        app = make_application(
+            node, self.authenticator, self.network, self.counters, self.quotas, self._environment, self._preloader
+        )
         shutdown = trio.Event()
         serve_http = partial(
             serve,
@@ -237,7 +250,7 @@ class NodeServer:
 
 async def run_node(config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
     """Run a node as the only one of this process, until it is canceled or receives a signal."""
-    server = NodeServer(config, environment, node_class)
+    server = NodeServer(config, environment, node_class, Preloader(environment.detached_thread))
     event_loop.install(is_only_run=True)
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
@@ -269,6 +282,7 @@ def main(
 ) -> int:
     """Run the node that a configuration file or the environment describes, and return the exit status."""
     configure_logging()
+    load_traceback_modules()
     try:
         config = load_config(config_path)
         check_paths(config)

@@ -3,6 +3,7 @@
 import gc
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -30,10 +31,24 @@ def without_garbage_collection() -> Iterator[None]:
 
 
 @contextmanager
+def _without_rich() -> Iterator[None]:
+    """Make ``rich`` look absent. If it can, structlog imports 66 modules of it, for a format that no node uses."""
+    if "rich" in sys.modules:
+        yield
+        return
+
+    sys.modules["rich"] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules["rich"]
+
+
+@contextmanager
 def fast_imports() -> Iterator[None]:
-    """Speed up the imports of a node: no garbage collection, and no search for pydantic plugins."""
+    """Speed up the imports of a node: no garbage collection, no ``rich``, and no search for pydantic plugins."""
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # it would scan every installed distribution
-    with without_garbage_collection():
+    with without_garbage_collection(), _without_rich():
         yield
 
 
