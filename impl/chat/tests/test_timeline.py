@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import Reaction, SendAbout
 from telegraft.impl.chat.snowflake import ID_MAX
@@ -94,7 +95,7 @@ def costs_after(history, size):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("size", [1000, pytest.param(100_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("size", sized([1000], [1000, 100_000]))
 @pytest.mark.parametrize("history", HISTORIES)
 def test_cost_and_reply_do_not_grow_with_the_history(history, size):
     instructions, reply_bytes = costs_after(history, size)

@@ -14,7 +14,10 @@ from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.identity import LOCK_FILE, read_identity
 from telegraft.impl.storage.wal import Wal
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+pytestmark = [
+    pytest.mark.external(in_gate=True),
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away"),
+]
 
 SERVICE = (10001, 10002)
 
@@ -40,7 +43,6 @@ def foreign_files(home):
     return {path.name for path in home.rglob("*") if (path.stat().st_uid, path.stat().st_gid) != SERVICE}
 
 
-@pytest.mark.long
 def test_commands_on_a_data_directory_keep_its_owner(home):
     data = home / "tea" / "data"
     run("init --config node.toml")

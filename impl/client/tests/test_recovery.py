@@ -8,6 +8,7 @@ from random import Random
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat import commands
 from telegraft.impl.client.errors import NotDone, TelegraftError
 from telegraft.impl.client.files import downloads
@@ -201,7 +202,7 @@ async def test_fault_at_any_point_is_overcome_while_others_write(program, fault,
         await play(program, schedule._replace(writes_at=range(schedule.fault_at, schedule.fault_at + 3)))
 
 
-@pytest.mark.nightly
+@sampled("short gap-crash")
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_fault_at_any_point_is_overcome_with_a_write_at_any_later_point(program, fault, autojump_clock):
     for schedule in await schedules_with(fault, program):

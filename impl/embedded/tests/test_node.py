@@ -13,6 +13,7 @@ import pytest
 import trio
 import trio.testing
 
+from telegraft.dev.sizes import sampled, sized
 from telegraft.embedded import (
     ConfigError,
     NotDone,
@@ -234,19 +235,15 @@ assert not loaded, loaded
         assert {line.partition(" node=")[2][:1] for line in logged} == {"1", "2", "3"}, logged
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@sampled("correct")
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
     ("option", "faults", "duration_s", "verdict"),
     [
-        ("", "--faults kill,pause,partition", 15, "valid"),
-        (
-            "stale-reads",
-            "--faults partition --targets follower --fault-duration 2.5..3",
-            4,
-            "invalid",
-        ),
-        pytest.param("no-request-ids", "--faults kill,pause,partition", 15, "invalid", marks=pytest.mark.slow),
+        pytest.param("", "--faults kill,pause,partition", sized(3, 15), "valid", id="correct"),
+        ("stale-reads", "--faults partition --targets follower --fault-duration 2.5..3", 4, "invalid"),
+        ("no-request-ids", "--faults kill,pause,partition", 15, "invalid"),
     ],
 )
 def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(

@@ -10,20 +10,22 @@ from collections import Counter
 import pytest
 
 from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.sizes import sized
 from telegraft.impl.raft.invariants import CheckedCore
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS
+from telegraft.model_checks.raft_cores.campaigns.episodes import Leadership, Snapshots
 from telegraft.model_checks.raft_cores.campaigns.faults import Campaign
 from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
 
 pytestmark = pytest.mark.long
 
 
-CHUNK = 25
-"""Seeds per test: small enough that a failing one is near in the output."""
+CHUNKS = sized([range(2)], [range(first, first + 200) for first in (0, *range(1000, 3000, 200))])
+"""The seeds of each test. ``make verify`` runs more of them with three nodes, but demands no events."""
 
-MORE = 4
-"""A chunk is prolonged up to this multiple of its length, until everything has happened that has to."""
+MORE_SEEDS = 100
+"""A chunk is prolonged by up to this many seeds, until everything has happened that has to."""
 
 SEEN = (
     "leader",
@@ -44,39 +46,36 @@ SEEN = (
 def run(kind: str, nodes: int, seeds: range, *wanted: str) -> None:
     """Run these seeds, and further ones as long as something that is wanted has not happened."""
     reached: Counter[str] = Counter()
-    for seed in range(seeds.start, seeds.start + MORE * len(seeds)):
+    for seed in range(seeds.start, seeds.stop + MORE_SEEDS):
         if seed >= seeds.stop and all(reached[event] for event in wanted):
             break
         reached.update(CAMPAIGNS[kind](seed, nodes).run().reached)
     assert [event for event in wanted if not reached[event]] == []
 
 
-OF_ANY_SIZE = pytest.mark.parametrize(
-    ("nodes", "seeds"),
-    [
-        *((nodes, 4) for nodes in (1, 2, 4, 7)),
-        *(pytest.param(nodes, 100, marks=pytest.mark.slow) for nodes in (1, 2, 4, 7)),
-    ],
-)
-"""Groups of other sizes than three and five."""
+@pytest.fixture(params=CHUNKS, ids=lambda chunk: f"from {chunk.start}")
+def seeds(request: pytest.FixtureRequest) -> range:
+    chunk: range = request.param
+    return chunk
 
 
-THREE_OR_FIVE = pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.nightly)])
+THREE_OR_FIVE = pytest.mark.parametrize("nodes", sized([3], [3, 5]))
+OF_OTHER_SIZES = pytest.mark.parametrize("nodes", [1, 2, 4, 7])
 
 
 @THREE_OR_FIVE
-def test_fault_campaigns_pass(nodes: int) -> None:
-    run("faults", nodes, range(CHUNK), *SEEN)
+def test_fault_campaigns_pass(nodes: int, seeds: range) -> None:
+    run("faults", nodes, seeds, *SEEN)
 
 
-@OF_ANY_SIZE
-def test_fault_campaigns_pass_in_clusters_of_other_sizes(nodes: int, seeds: int) -> None:
-    run("faults", nodes, range(seeds), "proposal acknowledged")
+@OF_OTHER_SIZES
+def test_fault_campaigns_pass_in_clusters_of_other_sizes(nodes: int) -> None:
+    run("faults", nodes, range(sized(2, 100)), "proposal acknowledged")
 
 
-@pytest.mark.parametrize("nodes", [3, *(pytest.param(nodes, marks=pytest.mark.nightly) for nodes in (4, 5))])
-def test_partial_connectivity_campaigns_pass(nodes: int) -> None:
-    run("partial", nodes, range(6), "read released")
+@pytest.mark.parametrize("nodes", sized([3], [3, 4, 5]))
+def test_partial_connectivity_campaigns_pass(nodes: int, seeds: range) -> None:
+    run("partial", nodes, seeds, "read released")
 
 
 SEEN_IN_CHANGING_GROUPS = (
@@ -101,32 +100,30 @@ SEEN_IN_CHANGING_GROUPS = (
 
 
 @THREE_OR_FIVE
-def test_membership_campaigns_pass(nodes: int) -> None:
-    run("membership", nodes, range(CHUNK), *SEEN_IN_CHANGING_GROUPS)
+def test_membership_campaigns_pass(nodes: int, seeds: range) -> None:
+    run("membership", nodes, seeds, *SEEN_IN_CHANGING_GROUPS)
 
 
-@OF_ANY_SIZE
-def test_membership_campaigns_pass_from_other_sizes(nodes: int, seeds: int) -> None:
-    run("membership", nodes, range(seeds), "change completed")
+@OF_OTHER_SIZES
+def test_membership_campaigns_pass_from_other_sizes(nodes: int) -> None:
+    run("membership", nodes, range(sized(2, 100)), "change completed")
 
 
 @THREE_OR_FIVE
-def test_forgetting_campaigns_pass(nodes: int) -> None:
+def test_forgetting_campaigns_pass(nodes: int, seeds: range) -> None:
     losses = ("log damaged", "rollback", "forgot while running", "rebase", "majority forgot")
-    run("forgetting", nodes, range(6), *losses, "new incarnation promoted")
+    run("forgetting", nodes, seeds, *losses, "new incarnation promoted")
 
 
 @THREE_OR_FIVE
-def test_lease_campaigns_pass(nodes: int) -> None:
-    run("leases", nodes, range(4), "lease read")
+def test_lease_campaigns_pass(nodes: int, seeds: range) -> None:
+    run("leases", nodes, seeds, "lease read")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("kind", CAMPAIGNS)
-@pytest.mark.parametrize("chunk", range(10))
-def test_campaigns_pass_with_many_seeds(chunk: int, kind: str) -> None:
-    for nodes in (3, 5):
-        run(kind, nodes, range(1000 + chunk * 200, 1000 + (chunk + 1) * 200), *(SEEN if kind == "faults" else ()))
+@THREE_OR_FIVE
+@pytest.mark.parametrize("campaign", [Leadership, Snapshots])
+def test_episodes_pass(campaign: type[Campaign], nodes: int, seeds: range) -> None:
+    run(campaign.kind, nodes, seeds)
 
 
 def test_same_seed_same_run() -> None:

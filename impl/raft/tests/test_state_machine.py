@@ -10,6 +10,7 @@ from typing import ClassVar
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.raft.tests.cluster_machine import ClusterMachine, has_fresh_seed, run
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS
@@ -44,19 +45,9 @@ def test_random_schedules_keep_the_invariants() -> None:
     for founders in range(1, 8):
         machine = type(f"Machine{founders}", (CountingMachine,), {"founders": founders})
         run(machine, examples=5, steps=50, fixed=False)
+    run(CountingMachine, examples=sized(1, 1500), steps=100, fixed=False)
     if not has_fresh_seed():
-        assert [event for event in ACTIONS if not CountingMachine.seen[event]] == []
-
-
-@pytest.mark.slow
-@pytest.mark.hypothesis
-def test_longer_random_schedules_keep_the_invariants() -> None:
-    class CountingMachine(ClusterMachine):
-        seen: ClassVar[Counter[str]] = Counter()
-
-    run(CountingMachine, examples=1500, steps=100, fixed=False)
-    if not has_fresh_seed():
-        assert [event for event in (*ACTIONS, *OUTCOMES) if not CountingMachine.seen[event]] == []
+        assert [event for event in sized(ACTIONS, ACTIONS + OUTCOMES) if not CountingMachine.seen[event]] == []
 
 
 @pytest.mark.parametrize(

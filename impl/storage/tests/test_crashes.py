@@ -1,10 +1,10 @@
 """Power losses, kills and disk errors at every operation of a log, and again while it is read back."""
 
 from collections import Counter
-from itertools import chain
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.storage import reserved_space
 from telegraft.impl.storage.tests.crash_checks import (
     BASE_SCRIPT,
@@ -20,21 +20,26 @@ from telegraft.impl.storage.tests.crash_checks import (
 pytestmark = pytest.mark.long
 
 
-def test_the_log_survives_power_loss_after_any_operation_and_during_recovery():
-    check_recovery(after_power_losses(BASE_SCRIPT, seeds=2))
+@pytest.fixture(params=sized(["bases"], ["bases", "entries"]))
+def script(request):
+    return {"bases": BASE_SCRIPT, "entries": SCRIPT}[request.param]
 
 
-def test_writes_acknowledged_before_a_kill_survive_power_loss_during_recovery():
-    check_recovery(after_kills(BASE_SCRIPT), seeds=3)
+def test_the_log_survives_power_loss_after_any_operation_and_during_recovery(script):
+    check_recovery(after_power_losses(script, seeds=sized(2, 60)), seeds=sized(1, 3))
+
+
+def test_writes_acknowledged_before_a_kill_survive_power_loss_during_recovery(script):
+    check_recovery(after_kills(script), seeds=sized(3, 60))
 
 
 @pytest.mark.parametrize("operation", ["sync", "write"])
-def test_a_failed_operation_stops_the_log_and_the_next_process_makes_durable_what_it_reports(operation):
-    check_recovery(after_failures(BASE_SCRIPT, operation), seeds=4)
+def test_a_failed_operation_stops_the_log_and_the_next_process_makes_durable_what_it_reports(script, operation):
+    check_recovery(after_failures(script, operation), seeds=sized(4, 60))
 
 
-def test_a_full_disk_loses_nothing_and_the_log_resumes_with_space():
-    check_full_disk(BASE_SCRIPT, stride=13)
+def test_a_full_disk_loses_nothing_and_the_log_resumes_with_space(script):
+    check_full_disk(script, stride=sized(13, 5))
 
 
 def test_a_full_copy_on_write_disk_loses_nothing(monkeypatch: pytest.MonkeyPatch):
@@ -42,14 +47,6 @@ def test_a_full_copy_on_write_disk_loses_nothing(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(reserved_space, "reserve_file_count", lambda _: 2)
     monkeypatch.setattr(reserved_space, "FILE_BYTES", 800)
     check_full_disk(BASE_SCRIPT, stride=97, copies_on_write=True)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("script", [SCRIPT, BASE_SCRIPT], ids=["entries", "bases"])
-def test_the_log_survives_all_faults_with_many_crash_images(script):
-    check_recovery(after_power_losses(script, seeds=60), seeds=3)
-    check_recovery(chain(after_kills(script), *(after_failures(script, one) for one in ("sync", "write"))), seeds=60)
-    check_full_disk(script, stride=5)
 
 
 def test_crash_scripts_reach_their_target_situations():

@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
 from telegraft.impl.chat.snowflake import EPOCH_MS
@@ -486,9 +486,8 @@ class Crash(BaseException):
 
 
 @sampled("crash")
-@pytest.mark.parametrize("stride", [7, pytest.param(1, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("error", [Crash(), OSError(errno.EIO, "Input/output error")], ids=["crash", "disk error"])
-def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, error, stride):
+def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, error):
     rename = RealDisk.rename
     left = 0
 
@@ -499,7 +498,7 @@ def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, e
             raise error
         rename(disk, source, target)
 
-    for renames in count(step=stride):
+    for renames in count(step=sized(7, 1)):
         folder = tmp_path / str(renames)
         node = member(folder, applied=4)
         damage_and_start(node, 2)
