@@ -16,9 +16,17 @@ env:
   FAIL_ON_SKIP: "1"
 
 jobs:
-  deploy:
+  tests:
+    name: make ${{ matrix.target }} at full size
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 355
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, test-long, test-external]
+    env:
+      TEST_SIZE: full
+      PYTEST_ADDOPTS: --junitxml=runs/tests/junit.xml
     container:
       image: python:3.15-bookworm
       options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
@@ -28,8 +36,17 @@ jobs:
           fetch-depth: 0 # the rolling upgrade starts from the last release
       - uses: ./.github/actions/setup
         with:
-          tier: deploy
-      - run: make test-deploy
+          tier: ${{ matrix.target == 'test-external' && 'external' || '' }}
+      - run: make ${{ matrix.target }}
+      - name: Upload the reports
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v7
+        with:
+          name: reports-${{ matrix.target }}
+          path: |
+            runs/
+            !runs/**/latest/**
+            !runs/**/*.data/**
 
   nightly:
     runs-on: ubuntu-latest
@@ -42,6 +59,8 @@ jobs:
         with:
           fetch-depth: 0 # the rolling upgrade starts from the last release
       - uses: ./.github/actions/setup
+        with:
+          tier: external # for the fresh seeds of etcd
       - run: make nightly MINUTES=270
         env:
           SEED: ${{ inputs.seed }}

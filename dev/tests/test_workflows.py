@@ -1,6 +1,7 @@
 """The GitHub workflows cannot pass by skipping tests."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -9,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
+from telegraft.dev import sizes
 from telegraft.dev.sizes import sampled
 from telegraft.harness.tests import skips
 from telegraft.harness.tests.installation import ROOT
@@ -80,3 +82,21 @@ def test_workflow_fails_on_skips_in_all_of_its_jobs(file):
     text = file.read_text("utf-8")
     assert yaml.safe_load(text)["env"][skips.VARIABLE] == "1"
     assert text.count(skips.VARIABLE) == 1, "a job or a step overrides it"
+
+
+def jobs_of(workflow):
+    return yaml.safe_load((ROOT / ".github/workflows" / workflow).read_text("utf-8"))["jobs"]
+
+
+def test_each_night_runs_every_tier_at_full_size():
+    tiers = set(re.findall(r"^(test[a-z-]*):", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE)) - {"test-changed"}
+    job = jobs_of("nightly.yml")["tests"]
+    assert set(job["strategy"]["matrix"]["target"]) == tiers
+    assert job["env"][sizes.VARIABLE] == "full"
+
+
+def test_pull_requests_run_the_targets_of_the_gate():
+    targets = re.search(r"for target in (.*); do", (ROOT / ".ci/run").read_text("utf-8"))[1].split()
+    jobs = jobs_of("pull-request.yml")
+    assert [*jobs["gate"]["strategy"]["matrix"]["target"], "verify"] == targets
+    assert {"run": "make verify"} in jobs["verify"]["steps"]

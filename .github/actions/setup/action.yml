@@ -3,7 +3,7 @@ description: Installs everything without which a test would be skipped, in a con
 
 inputs:
   tier:
-    description: "`deploy` adds the programs of `make test-deploy`."
+    description: "`external` adds the servers and the other programs of `make test-external`."
     default: ""
 
 runs:
@@ -22,10 +22,10 @@ runs:
       run: |
         .github/actions/setup/install /opt/test-programs "$TIER"
         echo /opt/test-programs/bin >> "$GITHUB_PATH"
-    - name: Install Telegraft, the client libraries and the published histories
+    - name: Install Telegraft, Playwright, the client libraries and the published histories
       shell: bash
       run: |
         git config --system --add safe.directory "$PWD"  # the checkout belongs to the runner's user
         make setup
-        .venv/bin/python -m pip install --quiet --constraint constraints.txt --editable '.[systems]'
+        .venv/bin/python -m pip install --quiet --constraint constraints.txt --editable '.[browser,systems]'
         .venv/bin/python -m linearizability.tests.corpora
