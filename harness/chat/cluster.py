@@ -8,6 +8,7 @@ import json
 import os
 import ssl
 import sys
+import tomllib
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -15,15 +16,18 @@ from typing import Any
 
 import tomli_w
 import trio
+from pydantic import ValidationError
 
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.links import CLIENTS, Links
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.cluster.network.proxy import Address, Link
-from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
+from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from telegraft.impl.cli.node.init import format_node
-from telegraft.impl.runtime.config import load_config
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 from telegraft.impl.runtime.processes.supervisor import Process, children_of
+from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.storage.identity import IDENTITY_FILE
 from telegraft.impl.storage.initialization import STATE_FILE
 
@@ -90,26 +94,13 @@ class Node(SupervisedNode):
         """Initialize the data directory if it is new. Raises ``NodeFailed``."""
         if not self.config_path.exists() or (self.data_dir / IDENTITY_FILE).exists():
             return
-        if self.segment_bytes and not self.joins:
-            config = load_config(self.config_path)
-            await trio.to_thread.run_sync(partial(format_node, config, join=False, segment_bytes=self.segment_bytes))
-            return
-        command = [
-            sys.executable,
-            "-P",
-            "-m",
-            "telegraft.impl.cli.app",
-            "init",
-            "--config",
-            str(self.config_path.resolve()),
-        ]
-        command += ["--join"] if self.joins else []
-        done = await trio.run_process(
-            command, capture_stdout=True, capture_stderr=True, check=False, env=node_environment()
-        )
-        if done.returncode != 0:
-            output = (done.stdout + done.stderr).decode(errors="replace").strip()
-            raise NodeFailed(f"node {self.node_id}: cannot initialize the data directory: {output}")
+        values = tomllib.loads(self.config_path.read_text())
+        segment_bytes = self.segment_bytes or DEFAULT_LIMITS.segment_bytes
+        try:
+            config = NodeConfig.model_validate(values, context={})  # ignores environment variables, as the node does
+            await trio.to_thread.run_sync(partial(format_node, config, join=self.joins, segment_bytes=segment_bytes))
+        except (ValidationError, ConfigError, StorageError) as error:
+            raise NodeFailed(f"node {self.node_id}: cannot initialize the data directory: {error}") from error
 
 
 class Cluster(SupervisedCluster[Node]):

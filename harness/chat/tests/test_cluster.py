@@ -12,13 +12,14 @@ import pytest
 import trio
 import trio.testing
 
-from telegraft.harness.chat.cluster import Cluster, Node, is_ready_line, node_command
+from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, is_ready_line, node_command, prepare_direct
 from telegraft.harness.chat.system import prepare
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.cluster.network.ports import ephemeral_start, free_ports
 from telegraft.harness.cluster.node import CRASH_POLL_S, node_environment
 from telegraft.impl.runtime.config import load_config
+from telegraft.impl.storage.identity import IDENTITY_FILE
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -50,6 +51,7 @@ def process_state(node: Node) -> str:
     return psutil.Process(node.process.pid).status()
 
 
+@pytest.mark.long
 async def test_killed_node_can_be_restarted(node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     await node.start()
@@ -66,6 +68,7 @@ async def test_killed_node_can_be_restarted(node_that: Callable[[str], Node]) ->
     assert node.failures == []
 
 
+@pytest.mark.long
 async def test_a_paused_node_can_be_killed_and_one_that_is_down_cannot_be_paused(
     node_that: Callable[[str], Node],
 ) -> None:
@@ -81,6 +84,7 @@ async def test_a_paused_node_can_be_killed_and_one_that_is_down_cannot_be_paused
     assert node.state == "down"
 
 
+@pytest.mark.long
 async def test_a_paused_node_resumes_and_stops_gracefully(node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     await node.start()
@@ -89,6 +93,7 @@ async def test_a_paused_node_resumes_and_stops_gracefully(node_that: Callable[[s
     assert await node.stop()
 
 
+@pytest.mark.long
 async def test_a_node_that_ignores_sigterm_is_killed(
     node_that: Callable[[str], Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,6 +107,7 @@ async def test_a_node_that_ignores_sigterm_is_killed(
     assert "node 1 did not exit within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
 
 
+@pytest.mark.long
 async def test_a_node_that_ends_with_an_error_after_sigterm_is_an_unclean_shutdown(
     node_that: Callable[[str], Node],
 ) -> None:
@@ -153,6 +159,7 @@ async def test_crash_just_before_a_stop_or_kill_is_reported(end: str, node_that:
     assert cluster_under_test.take_failures() == []
 
 
+@pytest.mark.long
 async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
     node_that: Callable[[str], Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -170,6 +177,7 @@ async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
     assert "node 1 exited unexpectedly (exit code 3)" in disorder
 
 
+@pytest.mark.long
 async def test_failed_start_is_reported_with_the_nodes_output(node_that: Callable[[str], Node]) -> None:
     node = node_that("broken")
     with pytest.raises(NodeFailed, match=r"node 1 exited unexpectedly \(exit code 1\)(.|\n)*4711 is in use"):
@@ -177,6 +185,7 @@ async def test_failed_start_is_reported_with_the_nodes_output(node_that: Callabl
     assert node.state == "down"
 
 
+@pytest.mark.long
 async def test_a_node_that_is_never_ready_is_ended(
     node_that: Callable[[str], Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -188,6 +197,7 @@ async def test_a_node_that_is_never_ready_is_ended(
     assert node.process.returncode == -9
 
 
+@pytest.mark.long
 async def test_a_node_that_ends_by_itself_is_noticed_once(node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     await node.start()
@@ -241,6 +251,22 @@ def test_nodes_do_not_inherit_configuration_variables(monkeypatch: pytest.Monkey
     environment = node_environment()
     assert "TELEGRAFT_HTTP" not in environment
     assert environment["HOME"] == "/home/somebody"
+
+
+async def test_formatting_ignores_configuration_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TELEGRAFT_DATA_DIR", str(tmp_path / "other"))
+    node = prepare_direct(tmp_path, nodes=1, name="tested").nodes[1]
+    node.segment_bytes = SEGMENT_BYTES
+    await node.before_start()
+    assert (node.data_dir / IDENTITY_FILE).exists()
+    assert not (tmp_path / "other").exists()
+
+
+async def test_directory_that_cannot_be_formatted_fails_the_start(tmp_path: Path) -> None:
+    node = prepare_direct(tmp_path, nodes=1, name="tested").nodes[1]
+    node.data_dir.touch()
+    with pytest.raises(NodeFailed, match="node 1: cannot initialize the data directory"):
+        await node.start()
 
 
 def test_an_injected_bug_changes_the_program_and_nothing_else() -> None:
