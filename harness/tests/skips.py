@@ -9,7 +9,6 @@ import pytest
 VARIABLE = "FAIL_ON_SKIP"
 
 ALLOWED = {
-    "harness/chat/day/tests/test_day_run.py::test_a_cluster_survives_a_short_day",  # on a machine that is too busy
     # It depends on the file system.
     "harness/cluster/tracer/durability/tests/test_power_loss.py::test_writes_to_a_file_with_the_sync_attribute_stay",
 }

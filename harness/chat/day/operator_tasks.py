@@ -28,8 +28,8 @@ from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 INITIAL_MEMBERS = (1, 2, 3)
 SPARES = (4, 5)
 
-OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
-"""Frequent snapshots and a short log, so that a joining node needs a snapshot."""
+OPTIONS: dict[str, Any] = {"keep_entries": 200}
+"""A short log, so that a joining node needs a snapshot."""
 
 PAUSE_S = 0.2
 

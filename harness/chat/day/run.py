@@ -20,7 +20,7 @@ from linearizability.formats import jsonl
 from telegraft.harness.chat.cluster import Cluster
 from telegraft.harness.chat.day.bulk_writer import BulkWriteFailed, BulkWriter
 from telegraft.harness.chat.day.operator_tasks import DayCluster, Maintenance, Operator, prepare_day
-from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.chat.day.params import DayParams, load_at
 from telegraft.harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
 from telegraft.harness.chat.oracle.commands import QUERIES
 from telegraft.harness.chat.run import ChatRun
@@ -28,6 +28,7 @@ from telegraft.harness.chat.workloads.client_calls import ServiceCaller
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.run.display import HEALED_COLOR
 from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.phases import EXTENSION_S
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.doubts import CheckIncomplete
@@ -58,10 +59,14 @@ class DayRun(ChatRun):
     # --- Run hooks ---
 
     async def prepare_cluster(self) -> Cluster:
-        return self.prepare_for_replay(prepare_day(self.folder.path, self.params.name, self.node_options))
+        options = self.node_options | {"snapshot_entries": self.params.snapshot_entries}
+        return self.prepare_for_replay(prepare_day(self.folder.path, self.params.name, options))
 
     async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         assert isinstance(cluster, DayCluster)
+        if self.users.scenarios is not None:
+            self.users.scenarios.step_pause_s /= load_at(self.params.duration_scale)
+
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, BULK_PROCESS * self.params.clients)
             self.bulk_writer = BulkWriter(client, caller, self.params.seed)
@@ -73,6 +78,9 @@ class DayRun(ChatRun):
                 self.enter(f"phase {number} of {len(PHASES)}: {phase.name}")
                 if not await self._execute(phase, maintenance):
                     return
+
+        with self.machine.move_on_after(EXTENSION_S):  # a fast machine ends a short day with too few operations
+            await self._wait_for_successes()
 
     async def after_workload(self) -> None:
         self.enter("auditing the bulk messages")

@@ -195,10 +195,15 @@ def test_manual_prints_an_installed_page(shell):
     assert "faults/power_loss" in shell.run("manual fsync")
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @runs("harness day")
 def test_scripted_day_passes(shell):
-    assert shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")["day_passed"]
+    record = shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")
+    assert (record["day_passed"], record["crashes"], record["problems"]) == (True, [], [])
+    assert record["filled"]["audited"] == record["filled"]["messages"] > 0
+    transfer = next(phase for phase in record["phases"] if phase["name"].startswith("transfer"))
+    assert transfer["facts"]["snapshot_bytes"] > 1_000_000
+    assert (shell.folder / "runs/latest/report.html").stat().st_size > 0
     assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 

@@ -274,3 +274,10 @@ async def test_audit_reports_messages_that_differ_from_the_acknowledged_ones(har
 def test_replay_command_lists_the_non_default_options() -> None:
     assert DayParams(seed=3).replay_command(Path("runs")) == "telegraft harness day --seed 3"
     assert DayParams(seed=3, duration_scale=0.1).replay_command(Path("x")).endswith("--duration-scale 0.1 --out x")
+
+
+@pytest.mark.parametrize(("scale", "rate", "snapshot_entries"), [(0.02, 2, 200), (0.5, 4, 1_000), (20, 8, 2_000)])
+def test_a_short_day_has_a_lighter_load_and_earlier_snapshots(scale: float, rate: float, snapshot_entries: int) -> None:
+    params = DayParams(seed=1, duration_scale=scale)
+    assert (params.rate_per_client, params.snapshot_entries) == (rate, snapshot_entries)
+    assert DayParams(seed=1, duration_scale=scale, rate_per_client=5).rate_per_client == 5
