@@ -12,7 +12,6 @@ from telegraft.harness.bench.framework import BenchmarkError, Figure, Relation, 
 from telegraft.harness.bench.raft_core import InMemoryCluster, seconds_per_entry
 
 
-@pytest.mark.nightly
 def test_the_in_memory_cluster_commits_what_is_proposed() -> None:
     cluster = InMemoryCluster()
     before = cluster.committed
@@ -20,7 +19,6 @@ def test_the_in_memory_cluster_commits_what_is_proposed() -> None:
     assert cluster.committed - before == 40
 
 
-@pytest.mark.nightly
 def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = InMemoryCluster()
     monkeypatch.setattr(InMemoryCluster, "_run", lambda self: self._in_flight.clear())  # nobody hears anybody
@@ -28,7 +26,6 @@ def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: 
         seconds_per_entry(cluster, 2, batches=5)
 
 
-@pytest.mark.nightly
 def test_every_cell_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft_core, "seconds_per_entry", partial(raft_core.seconds_per_entry, batches=10))
     assert raft_core.cost_by_batch((1, 8), runs=1).keys() == {1, 8}
@@ -48,7 +45,7 @@ def test_the_bare_file_is_synced_like_the_log_on_macos(tmp_path: Path, monkeypat
     assert (tmp_path / "bare").stat().st_ino in flushed
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_log_is_measured_on_what_it_really_writes(tmp_path: Path) -> None:
     appended = storage.append_ratio(tmp_path, appends=3)
     assert appended["ratio"] == appended["append_s"] / appended["bare_s"] > 0
@@ -73,7 +70,6 @@ def test_the_target_of_a_failover_is_that_of_the_default_configuration() -> None
     assert election_timeout_ms() == 590
 
 
-@pytest.mark.nightly
 def test_traced_cores_are_measured_against_plain_ones(tmp_path: Path) -> None:
     plain_s, traced_s, record_bytes = raft_core.tracing_cost(tmp_path, 2, runs=1)
     assert plain_s > 0 < traced_s

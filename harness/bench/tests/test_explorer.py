@@ -142,7 +142,7 @@ def test_the_users_model_has_the_published_counts() -> None:
     assert (reduced.verdict, reduced.distinct) == ("valid", 80)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_explorer_runs() -> None:
     ours = explorer.run_explorer(BOUNDS, symmetry=True, workers=1)
     assert (ours.distinct, ours.depth) == (6763, 32)

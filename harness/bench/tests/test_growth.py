@@ -19,7 +19,6 @@ def test_the_sizes_are_powers_of_ten_and_the_last(messages, sizes):
     assert growth.Plan(messages, 1, 1, 0, None, 1, quick=False).sizes == sizes
 
 
-@pytest.mark.nightly
 def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypatch):
     sent = []
 
@@ -44,6 +43,7 @@ def test_unavailable_measurement_is_not_reported_as_zero():
     assert math.isnan(growth._peak_rss_mb(node))
 
 
+@pytest.mark.long
 def test_a_baseline_that_is_another_program_is_refused_first(tmp_path):
     with pytest.raises(BenchmarkError, match="is not a `telegraft` command"):
         growth.measure(growth.Plan(1, 1, 1, 0, Path(sys.executable), 1, quick=True), tmp_path, print)

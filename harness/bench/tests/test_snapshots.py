@@ -17,7 +17,6 @@ def _few_entries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(storage, "QUIET_BATCHES", 10)
 
 
-@pytest.mark.nightly
 def test_a_state_is_exported_under_load_and_imported(tmp_path: Path) -> None:
     figures = measure_snapshot(tmp_path, state_bytes=50_000)
     assert figures.state_bytes == (tmp_path / "busy.snapshot").stat().st_size > 50_000
@@ -42,7 +41,6 @@ def test_an_export_that_is_abandoned_is_an_error(tmp_path: Path, monkeypatch: py
         measure_snapshot(tmp_path, state_bytes=50_000)
 
 
-@pytest.mark.nightly
 def test_the_figures_of_a_snapshot_are_those_that_were_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

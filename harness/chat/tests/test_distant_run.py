@@ -2,6 +2,7 @@
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.one_run import run
@@ -9,7 +10,7 @@ from telegraft.harness.params.shape import Shape
 from telegraft.harness.run.display import Display
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 async def test_distant_nodes_all_serve_requests(tmp_path):
     wires = []
 
@@ -18,7 +19,7 @@ async def test_distant_nodes_all_serve_requests(tmp_path):
             wires.extend(self.cluster.links.wires.values())
 
     shape = Shape(round_trip_ms=200, bandwidth_mbit=5)
-    params = ChatParams(name="far", seed=1, duration_s=20, faults=(), shape=shape)
+    params = ChatParams(name="far", seed=1, duration_s=sized(4, 20), faults=(), shape=shape)
     result = await run(params, tmp_path, Display(), Observed, report=False)
     assert result.record["verdict"] == "valid", result.record["reason"]
     assert sum(wire.distance == (200, 5) and wire.carried_bytes > 0 for wire in wires) == 6

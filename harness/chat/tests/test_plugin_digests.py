@@ -3,6 +3,7 @@
 import httpx2
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
 from telegraft.harness.one_run import run
@@ -57,7 +58,7 @@ def test_the_digests_kept_per_node_are_limited():
     assert digests.first.entry == 2
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monkeypatch):
     async def forgotten(api):
         return Comparison(0)
@@ -69,7 +70,7 @@ async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monk
     assert put in KV.read_text()
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
-    params = PluginParams(seed=1, duration_s=3, faults=(), state_machine=str(program))
+    params = PluginParams(seed=1, duration_s=sized(2, 3), clients=sized(2, 8), faults=(), state_machine=str(program))
     record = (await run(params, tmp_path, Display(), PluginRun, report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")

@@ -14,6 +14,7 @@ import pytest
 import trio
 
 from telegraft.dev.seed_search import seeds_from
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
@@ -87,9 +88,10 @@ async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autoj
     assert (found.verdict, found.operations > 200) == ("invalid" if bug else "valid", True), found
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_short_plugin_run_on_real_nodes_has_a_valid_history(tmp_path: Path):
-    options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
+    options = ["--state-machine", str(KV), "--model", "kv", "--seed", "1", "--out", str(tmp_path)]
+    options += sized(["--duration", "2", "--rate", "10"], ["--duration", "4"])
     command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
@@ -128,6 +130,7 @@ def test_plugin_run_folder_has_its_replay_commands(tmp_path: Path):
     assert json.loads(folder.params.read_text())["kind"] == "state-machine"
 
 
+@pytest.mark.long
 def test_the_programs_of_a_node_are_found_among_its_children():
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as program:
         assert program.pid in children_of(os.getpid())

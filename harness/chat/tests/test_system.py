@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
@@ -66,7 +66,7 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
     ],
 )
 def test_short_run_under_faults_has_no_violation(arguments, tmp_path):
-    record = harness_run(f"--duration 6 {arguments}", tmp_path)
+    record = harness_run(f"{sized('--duration 4 --rate 5', '--duration 6')} {arguments}", tmp_path)
     assert (record["history_verdict"], record["violations"]) == ("valid", {}), record["reason"]
     assert record["crashes"] == record["problems"] == record["faults_missed"] == []
     assert record["liveness"] == ""

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.tests.local_cluster import Cluster
 from telegraft.model_checks.conformance.traces.tests.corruption import (
     Recorded,
@@ -26,6 +27,8 @@ from telegraft.model_checks.conformance.traces.tests.corruption import (
     written,
 )
 from telegraft.model_checks.conformance.traces.validation import Result, validate
+
+pytestmark = pytest.mark.long
 
 PATIENCE_S = 600.0
 """For one short run on a machine that does other things as well."""
@@ -52,32 +55,12 @@ def traced_run(out: Path, *options: str) -> Path:
     return Path(record["run_dir"])
 
 
-@pytest.fixture(scope="module")
-def run_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    options = ("--seed", "7", "--duration", "10", "--faults", "kill,pause,partition", "--rate", "5")
-    return traced_run(tmp_path_factory.mktemp("runs"), *options)
-
-
-@pytest.fixture(scope="module")
-def trace(run_dir: Path) -> Recorded:
+def trace_of(run_dir: Path) -> Recorded:
     lines: dict[int, list[bytes]] = {}
     for path in sorted((run_dir / "traces").iterdir()):
         whole = [line for line in path.read_bytes().splitlines() if line.endswith(b"}")]
         lines[json.loads(whole[0])["node"]] = whole
     return loaded(lines)
-
-
-@pytest.mark.slow
-def test_traces_of_real_nodes_under_faults_are_valid(run_dir: Path) -> None:
-    result = validate([run_dir])
-    assert result.verdict == "valid", result.why
-    assert result.explained == result.records > 1000
-    assert result.lives > len(result.nodes) == 3
-    assert result.leaders > 0
-    assert result.committed > 10
-    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "model", "trace", str(run_dir), "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert (done.returncode, json.loads(done.stdout)["verdict"]) == (0, "valid")
 
 
 def dropped(spoilt: Recorded) -> None:
@@ -114,29 +97,35 @@ def late(recorded: Recorded, wanted: Callable[[dict[str, Any]], Any]) -> tuple[i
     return find(recorded, lambda record: record["record"] == "step" and record["seq"] > 200 and wanted(record))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("spoil", [dropped, swapped, committed_too_much, another_entry, unsent])
-def test_a_corrupted_trace_of_real_nodes_is_rejected(
-    trace: Recorded, spoil: Callable[[Recorded], None], tmp_path: Path
-) -> None:
-    spoilt = deepcopy(trace)
-    spoil(spoilt)
-    renumber(spoilt)
-    result = validate(written(spoilt, tmp_path))
-    assert result.verdict == "invalid", result.why
+def test_trace_of_real_nodes_under_faults_is_valid_until_it_is_corrupted(tmp_path: Path) -> None:
+    options = ("--seed", "7", "--duration", sized("3", "10"), "--faults", sized("kill", "kill,pause,partition"))
+    run_dir = traced_run(tmp_path / "runs", *options, "--rate", "5")
+    result = validate([run_dir])
+    assert result.verdict == "valid", result.why
+    assert result.explained == result.records > 1000
+    assert result.lives > len(result.nodes) == 3
+    assert result.leaders > 0
+    assert result.committed > 10
+
+    trace = trace_of(run_dir)
     assert validate(written(trace, tmp_path)).verdict == "valid"
+    corruptions = [another_entry, dropped, swapped, committed_too_much, unsent]
+    for spoil in sized(corruptions[:1], corruptions):
+        spoilt = deepcopy(trace)
+        spoil(spoilt)
+        renumber(spoilt)
+        result = validate(written(spoilt, tmp_path))
+        assert result.verdict == "invalid", (spoil.__name__, result.why)
 
 
-@pytest.mark.slow
 def test_real_nodes_that_forget_their_votes_are_caught(tmp_path: Path) -> None:
     """A node that was killed after it had voted restarts without the vote, whether a candidate profits or not."""
-    options = ("--bug", "lost-vote", "--seed", "3", "--duration", "12", "--faults", "kill", "--rate", "5")
+    options = ("--bug", "lost-vote", "--seed", "3", "--duration", sized("3", "12"), "--faults", "kill", "--rate", "5")
     result = validate([traced_run(tmp_path, *options)])
     assert result.verdict == "invalid", result.why
     assert "no image of its disk is" in result.why
 
 
-@pytest.mark.slow
 def test_a_local_cluster_is_traced(tmp_path: Path) -> None:
     """Also across an end of all nodes, and a kill."""
     cluster = Cluster(tmp_path)

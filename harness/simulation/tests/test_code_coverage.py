@@ -11,7 +11,6 @@ from telegraft.harness.simulation.plans.run import run_plan
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.nightly
 def test_a_fault_reaches_handlers_that_the_next_plan_lists_as_never_reached():
     quiet = Plan(seed=1, duration_s=0.6, voters=1, rate_per_client=15.0)
     faulty = replace(quiet, faults=(Fault("full-database", 0.0, 0.5),))

@@ -67,7 +67,6 @@ def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, prope
     assert run_plan(found).failure is None
 
 
-@pytest.mark.nightly
 def test_abandoned_uploads_are_reported_only_if_they_never_expire(monkeypatch):
     outcome = run_plan(draw_expiry(0, 0))
     assert outcome.failure is None
@@ -77,7 +76,6 @@ def test_abandoned_uploads_are_reported_only_if_they_never_expire(monkeypatch):
     assert run_plan(draw_expiry(0, 0)).failure.property == "kept-upload"
 
 
-@pytest.mark.nightly
 def test_links_and_notifications_pass_under_faults_unless_a_revoked_link_stays(monkeypatch):
     faults = (Fault("hung-disk", 0.05, 0.3), Fault("power-loss", 0.5, 0.1))
     plan = replace(

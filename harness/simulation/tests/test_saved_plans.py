@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.campaign.replay import load_plan
 from telegraft.harness.simulation.chat import nemesis, probes
 from telegraft.harness.simulation.chat.checks import calm, client_conclusions
@@ -133,6 +134,7 @@ def test_a_saved_plan_passes(name):
     assert run_plan(load_plan(PLANS / f"{name}.json")).failure is None
 
 
+@sampled("websocket_that_ended", "two_copies", "write_of_backup", "reported", "retry_without", "rate_limit")
 @pytest.mark.parametrize("name", BUGS)
 def test_a_saved_plan_still_exposes_its_bug(name, monkeypatch):
     """If this fails, a change has shifted the plan's timing: try other values of `timing_seed`."""

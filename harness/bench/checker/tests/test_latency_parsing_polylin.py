@@ -8,13 +8,12 @@ from typer.testing import CliRunner
 
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.checker import parsing, polylin, violation_latency
 from telegraft.harness.bench.cli import bench_app
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.harness.bench.histories.concurrent_clients import Shape
-from telegraft.harness.bench.histories.violations import MODELS, with_violation
-
-pytestmark = pytest.mark.nightly
+from telegraft.harness.bench.histories.violations import MODELS, QUICK_MODELS, with_violation
 
 
 def figures(*options):
@@ -42,19 +41,22 @@ def test_parsing_is_measured_against_its_target(monkeypatch):
         assert found[f"{model}, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_registers_are_measured_against_lists():
     found = figures("--only", "isolation")
     for quantity in ("CPU time", "peak RSS"):
         assert found[f"default level, {quantity}, registers / lists"]["bound"] == 2
 
 
-def test_following_is_measured_against_its_target():
+@pytest.mark.long
+def test_following_is_measured_against_its_target(monkeypatch):
+    monkeypatch.setattr(violation_latency, "QUICK_MODELS", sized(["counter"], QUICK_MODELS))
     found = figures("--only", "follow")
     assert found["counter, time from violation to exit"]["bound"] == 1
     assert all(figure["value"] < violation_latency.FOLLOW_TIMEOUT_S for figure in found.values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "bench",
     [violation_latency.explanation_figures, violation_latency.follow_figures],
@@ -82,6 +84,7 @@ def test_polylin_gets_the_same_history():
     ]  # fmt: skip
 
 
+@pytest.mark.long
 def test_polylin_is_asked_for_its_time_alone(tmp_path, monkeypatch):
     monkeypatch.setattr(polylin, "QUICK", replace(polylin.QUICK, operations=50))
     program = tmp_path / "polylin"
@@ -102,6 +105,7 @@ def test_missing_polylin_is_a_usage_error_that_cites_the_manual(given):
     assert (done.exit_code, "reference/benchmarks" in done.output) == (2, True)
 
 
+@pytest.mark.long
 def test_lost_replies_are_measured_for_both_models():
     found = figures("--only", "lost")
     assert found["stream, 1% lost, correct: decided"]["bound"] == 0.95

@@ -101,6 +101,7 @@ def test_a_model_without_a_workload_is_an_error() -> None:
         models.measure(Plan(models=["sett"]))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("script", "reason"), [("kill -9 $$", "killed by signal 9"), ("exec sleep 9", "not finish")])
 def test_a_process_that_dies_or_hangs_gives_no_verdict(
     script: str, reason: str, monkeypatch: pytest.MonkeyPatch
@@ -113,7 +114,7 @@ def test_a_process_that_dies_or_hangs_gives_no_verdict(
     assert math.isnan(measured.cpu_s)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_deadline_gives_no_verdict_and_a_missing_file_is_an_error(tmp_path: Path) -> None:
     path = str(tmp_path / "history.jsonl")
     workload_files.generate([HistoryFile(path, "counter", Shape(200, clients=3), None)])
@@ -125,7 +126,7 @@ def test_a_deadline_gives_no_verdict_and_a_missing_file_is_an_error(tmp_path: Pa
         timed_check.measure(f"{path}.missing", path, ["--model", "counter"], deadline_s=60)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_command_reports_every_row(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(models, "QUICK", Plan(models=["bank"], sizes=[100], clients=3))  # a bank needs --initial
     done = CliRunner().invoke(bench_app, ["check", "--json", "--quick", "--only", "models"])

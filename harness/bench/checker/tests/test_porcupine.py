@@ -50,7 +50,6 @@ def recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-@pytest.mark.nightly
 def test_one_row_for_each_history(recorded: Path) -> None:
     rows = measure(read_corpora(find_corpora(None), quick=False), None, rounds=2, log=lambda line: None)
     assert [(row.corpus, row.model, row.operations, row.verdict) for row in rows] == [
@@ -63,7 +62,6 @@ def test_one_row_for_each_history(recorded: Path) -> None:
     assert all(row.ours_ms > 0 and row.porcupine_ms is None and row.ratio is None for row in rows)
 
 
-@pytest.mark.nightly
 def test_the_command_prints_one_object(recorded: Path) -> None:
     done = CliRunner().invoke(bench_app, ["check", "--json", "--quick", "--only", "recorded"])
     assert done.exit_code == 0
@@ -83,7 +81,7 @@ def test_an_empty_log_is_skipped_and_a_damaged_one_is_named(recorded: Path) -> N
     assert "etcd_095.log, line 1: not recognised" in done.stderr
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_wrong_verdict_is_an_error(recorded: Path) -> None:
     (recorded / "expected.json").write_text(json.dumps({**KNOWN, "jepsen/etcd_001.log": "valid"}))
     with pytest.raises(BenchmarkError, match=r"jepsen/etcd_001: invalid .* expected valid"):
@@ -164,6 +162,7 @@ def compare(recorded: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     return run
 
 
+@pytest.mark.long
 def test_the_program_times_each_history_with_its_model(compare) -> None:
     answer = json.loads(compare("recorded", STAND_IN).stdout)
 
@@ -173,16 +172,19 @@ def test_the_program_times_each_history_with_its_model(compare) -> None:
     assert all(row["ratio"] == row["ours_ms"] / 2.0 for row in answer["rows"])
 
 
+@pytest.mark.long
 def test_the_program_is_timed_as_a_whole_command(compare) -> None:
     answer = json.loads(compare("command", STAND_IN).stdout)
     assert answer["figures"][-1]["name"] == "whole command, 2 etcd logs, ours / Porcupine"
 
 
+@pytest.mark.long
 def test_a_time_of_zero_has_a_ratio(compare) -> None:
     answer = json.loads(compare("recorded", STAND_IN.replace("0.002", "0")).stdout)
     assert answer["rows"][0]["ratio"] > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("part", "script", "cause"),
     [
@@ -206,6 +208,7 @@ def test_the_failure_of_a_program_is_named(compare, monkeypatch, part, script, c
     assert cause in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", OPTIONS)
 @pytest.mark.parametrize("script", ["exec sleep 10", "exec sleep 10 >&- 2>&-"], ids=["open pipes", "closed pipes"])
 def test_a_program_that_hangs_is_stopped(compare, monkeypatch, part, script) -> None:
@@ -216,6 +219,7 @@ def test_a_program_that_hangs_is_stopped(compare, monkeypatch, part, script) -> 
     assert "did not finish within 0.03 s" in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", OPTIONS)
 def test_a_program_that_cannot_start_is_named(compare, part) -> None:
     done = compare(part, "", first_line="for another machine")

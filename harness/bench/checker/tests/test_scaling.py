@@ -14,6 +14,7 @@ from typer.testing import CliRunner
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.checker import scaling
 from telegraft.harness.bench.checker.scaling import Case, Row, generate, measure_in_process
 from telegraft.harness.bench.cli import bench_app
@@ -26,7 +27,6 @@ from telegraft.harness.chat.oracle.decision import METHOD
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("model", ["chat", "log"])
 @pytest.mark.parametrize("shape", [Shape(400), Shape(400, clients=5, unknown=0.3, seed=2), Shape(400, unknown=0.0)])
 def test_the_histories_are_valid_with_every_method(model: str, shape: Shape) -> None:
@@ -39,10 +39,9 @@ def test_the_histories_are_valid_with_every_method(model: str, shape: Shape) -> 
         assert result.verdict is Verdict.VALID, (result.reason, result.progress)
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("model", COLLECTIONS)
 def test_the_histories_of_collections_are_valid_with_every_method(model: str) -> None:
-    for shape, fast in ((Shape(3_000, 20, 0.01), True), (Shape(40, 3, 0.0), False)):
+    for shape, fast in ((Shape(sized(300, 3_000), 20, 0.01), True), (Shape(40, 3, 0.0), False)):
         operations = history(COLLECTIONS[model](), shape)
         assert len(operations) == shape.operations
         result = check(find(model), operations, fast=fast, deadline_s=60)
@@ -60,28 +59,20 @@ def _corrupted(operations: list[Operation], seed: int) -> list[Operation]:
     return [exchanged.get(op.index, op) for op in operations]
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("model", [model for model in COLLECTIONS if model != "mutex"])
 def test_a_corrupted_history_of_a_collection_is_explained_by_few_operations(model: str) -> None:
-    operations = history(COLLECTIONS[model](), Shape(2_000, 20, 0.01))
-    results = [check(find(model), _corrupted(operations, seed), deadline_s=60) for seed in range(5)]
+    operations = history(COLLECTIONS[model](), Shape(sized(500, 2_000), 20, 0.01))
+    results = [check(find(model), _corrupted(operations, seed), deadline_s=60) for seed in range(sized(2, 5))]
     for result in results:  # a set may have been asked while the element came or went
         assert result.verdict is Verdict.INVALID or (model == "set" and result.verdict is Verdict.VALID), result.reason
         assert len(result.core) <= 4, result.reason
     assert any(result.core for result in results)
 
 
-@pytest.mark.nightly
-def test_a_chat_history_is_decided_by_the_fast_path() -> None:
-    result = check(find("chat"), chat_history(Shape(5_000)))
-    assert [part.method for part in result.partitions] == [METHOD]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
-def test_long_chat_histories_are_decided_by_the_fast_path(seed: int) -> None:
+@pytest.mark.parametrize("seed", range(sized(1, 6)))
+def test_chat_histories_are_decided_by_the_fast_path(seed: int) -> None:
     for unknown in (0.0, 0.05, 0.2):
-        result = check(find("chat"), chat_history(Shape(30_000, unknown=unknown, seed=seed)))
+        result = check(find("chat"), chat_history(Shape(sized(600, 30_000), unknown=unknown, seed=seed)))
         assert [part.method for part in result.partitions] == [METHOD], unknown
 
 
@@ -93,17 +84,16 @@ def _stale(operations: list[Operation]) -> list[Operation]:
     return [*operations, replace(old, index=10**9, process=10**9, call=last.call + 10**12, ret=last.call + 10**12 + 1)]
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("model", ["chat", "log"])
 def test_injected_stale_read_is_found(model: str) -> None:
-    result = check(find(model), _stale(generate(model, Shape(2_000))))
+    result = check(find(model), _stale(generate(model, Shape(sized(500, 2_000)))))
     assert result.verdict is Verdict.INVALID
     assert result.anomaly in ("stale-read", "time-travel")
     assert len(result.core) <= 4
     assert 10**9 in [op.index for op in result.core]
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_same_seed_gives_the_same_history_in_another_process() -> None:
     program = (
         "import hashlib; from telegraft.harness.bench.checker.scaling import Shape, generate; "
@@ -177,7 +167,6 @@ def test_empty_plot_is_reported() -> None:
         scaling.plot(ROWS[:1])
 
 
-@pytest.mark.nightly
 def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     assert measure_in_process(Case("chat", 500))[0] > 0
     monkeypatch.setattr(scaling, "chat_history", lambda shape: _stale(chat_history(shape)))
@@ -185,20 +174,19 @@ def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch
         measure_in_process(Case("chat", 500))
 
 
-@pytest.mark.nightly
 def test_a_fast_path_that_gives_up_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("telegraft.harness.chat.oracle.model.ChatModel.fast_whole", lambda self, operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_process_that_crashes_is_reported() -> None:
     with pytest.raises(BenchmarkError, match="no-such-model, 10 operations"):
         scaling.measure([Case("no-such-model", 10)], rounds=1, log=lambda line: None)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_scaling_command_reports_its_measurements(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scaling, "QUICK", (Case("chat", 300), Case("chat", 600)))  # each is a process of its own
     drawing = tmp_path / "growth.svg"

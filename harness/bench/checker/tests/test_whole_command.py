@@ -6,6 +6,8 @@ import pytest
 from typer.testing import CliRunner
 
 from linearizability import Verdict
+from telegraft.dev.sizes import sized
+from telegraft.harness.bench.checker import whole_command
 from telegraft.harness.bench.checker.whole_command import BASELINE, CASES, OURS, PORCUPINE, Case, comparison, measure
 from telegraft.harness.bench.cli import bench_app
 from telegraft.harness.bench.framework import BenchmarkError, Usage
@@ -29,12 +31,14 @@ def test_a_loss_is_reported_as_the_ratio_of_medians():
     assert (memory.value, memory.met) == (200, True)
 
 
+@pytest.mark.long
 def test_the_programs_of_a_case_take_turns(tmp_path):
     script = "echo {} >> $0; echo a.log: valid; echo b.log: invalid; exit 1"
     measure(TWO, {name: shell(script.format(name)) for name in (OURS, PORCUPINE, BASELINE)}, tmp_path, rounds=2)
     assert (tmp_path / "a.log").read_text().split() == [OURS, PORCUPINE] * 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("case", "script", "error"),
     [
@@ -49,9 +53,11 @@ def test_a_wrong_or_missing_verdict_is_an_error(tmp_path, case, script, error):
         measure(case, {PORCUPINE: shell(script)}, tmp_path, rounds=1)
 
 
-@pytest.mark.nightly
-def test_the_quick_benchmark_measures_every_case():
+@pytest.mark.long
+def test_the_quick_benchmark_measures_every_case(monkeypatch):
+    cases = sized([case for case in CASES if case.name in ("keyed cas-register, invalid", "set")], CASES)
+    monkeypatch.setattr(whole_command, "CASES", cases)
     done = CliRunner().invoke(bench_app, ["check", "--quick", "--json", "--only", "command"])
     assert done.exit_code == 0, done.output
     names = {figure["name"] for figure in json.loads(done.stdout)["figures"]}
-    assert names >= {f"whole command, {case.name}" for case in CASES}
+    assert names >= {f"whole command, {case.name}" for case in cases} != set()

@@ -151,8 +151,8 @@ def test_fields_of_any_length_are_found_among_integers():
     assert list(values_of(2, b"\x18\xac\x02".join(field(1, b"key") + field(2, value) for value in values))) == values
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("system", ["telegraft", "etcd"])
+@pytest.mark.long
+@pytest.mark.parametrize("system", ["telegraft", pytest.param("etcd", marks=pytest.mark.external)])
 def test_every_figure_of_a_real_cluster_is_measured(system, tmp_path):
     etcd = executables.find("etcd")
     if system == "etcd" and not etcd:

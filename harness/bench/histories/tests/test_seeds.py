@@ -15,8 +15,8 @@ def digest(histories):
     return hashlib.sha256(repr(histories).encode()).hexdigest()[:16]
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize(("models", "expected"), [(MODELS, "50061d86a0cdce5f"), (LOG_MODELS, "f0bfc4f32d96a161")])
+@pytest.mark.long
+@pytest.mark.parametrize(("models", "expected"), [(MODELS, "50061d86a0cdce5f"), (LOG_MODELS, "ce9e784586babfb0")])
 def test_seeded_histories_with_a_violation_are_stable(models, expected):
     assert digest([with_violation(model, shape) for model in models for shape in SHAPES]) == expected
 

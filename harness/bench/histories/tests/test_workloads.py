@@ -8,6 +8,7 @@ import pytest
 
 from linearizability import Verdict, check
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, find
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.bench.framework import python
 from telegraft.harness.bench.histories.concurrent_clients import Shape, Subject, history
 from telegraft.harness.bench.histories.workloads import WORKLOADS, workload_history
@@ -36,10 +37,11 @@ def test_one_wrong_reply_near_its_place_makes_a_valid_history_invalid(model):
     assert verdict(model, invalid) is Verdict.INVALID
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@sampled("queue")
 @pytest.mark.parametrize("model", WORKLOADS)
 def test_the_verdicts_hold_for_other_seeds_clients_and_loss_rates(model):
-    for seed, (clients, unknown) in enumerate([(2, 0.0), (2, 0.1), (4, 0.05), (5, 0.0)] * 2):
+    for seed, (clients, unknown) in enumerate([(2, 0.0), (2, 0.1), (4, 0.05), (5, 0.0)] * sized(1, 2)):
         shape = Shape(250, clients, unknown, seed, late=1.0)
         assert verdict(model, workload_history(model, shape)) is Verdict.VALID, shape
         assert verdict(model, workload_history(model, shape, wrong_at=0.7)) is Verdict.INVALID, shape
@@ -75,7 +77,7 @@ def test_only_late_calls_take_effect_after_their_clients_next_call(late):
     assert 0.35 < len(lost.intersection(subject.applied)) / len(lost) < 0.65
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_seed_gives_the_same_bytes_under_any_hash_seed():
     program = """
 from telegraft.harness.bench.histories.concurrent_clients import Shape, json_lines

@@ -181,7 +181,7 @@ def answers(address, asks, codec):
                 yield from (answer for _, answer in codec.receive(data))
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_every_workload_succeeds_on_a_real_node(tmp_path, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 3)
     monkeypatch.setattr(workloads, "PAGE", 2)

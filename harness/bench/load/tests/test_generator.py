@@ -33,6 +33,7 @@ def _no_drain(monkeypatch):
     monkeypatch.setattr(generator, "TICK_S", 0.01)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("headers", [(), ("Retry-After: 1000",)])
 def test_a_client_that_was_refused_comes_back_after_retry_after(headers):
     asks = FixedWorkload()
@@ -166,7 +167,7 @@ def test_at_a_fixed_rate_a_stall_is_charged_to_all_that_were_due_meanwhile():
     assert stats.times.percentile(0.5) > 20_000
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_large_request_is_sent_in_pieces():
     body, bodies = b"x" * 8_000_000, []
 

@@ -29,7 +29,7 @@ def program(tmp_path):
     return str(file)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_etcd_is_loaded_and_ends_with_the_block(program, tmp_path, monkeypatch):
     monkeypatch.setenv("ETCD_NAME", "another")  # of another etcd on this machine
     loads = [Load(name, 2) for name in system_comparison.ETCD_WORKLOADS]
@@ -44,7 +44,7 @@ def test_etcd_is_loaded_and_ends_with_the_block(program, tmp_path, monkeypatch):
         system_comparison.etcd_endpoints(endpoints.addresses)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_program_that_ends_at_once_is_quoted(tmp_path):
     file = tmp_path / "etcd"
     file.write_text("#!/bin/sh\necho no such option >&2\nexit 1\n")
@@ -92,7 +92,7 @@ def replicated(change):
 """
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_pysyncobj_is_loaded_and_compared_where_it_can_be(tmp_path, monkeypatch):
     (tmp_path / "pysyncobj.py").write_text(PYSYNCOBJ)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))  # of the nodes

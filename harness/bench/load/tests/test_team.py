@@ -36,7 +36,6 @@ def assert_markers_move(requests):
     assert all(seqs == sorted(set(seqs)) for seqs in markers.values())
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("clients", [1, 64])
 def test_team_keeps_its_mix_with_any_number_of_clients(clients):
     setup = FakeSetup()
@@ -96,7 +95,7 @@ class SendsWithSubscriber(Workload):
         self.lengths[7] += response is not None
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_undelivered_write_is_an_error_and_no_throughput(monkeypatch):
     monkeypatch.setattr(generator, "DRAIN_S", 0.3)
     with served(lambda request: OPENING if request.startswith(b"GET") else answer(201)) as address:
@@ -110,7 +109,7 @@ def test_refused_event_stream_fails_the_run():
         Generator([address], SendsWithSubscriber(), 1, timeout_s=0.02).run(1)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_browser_workloads_succeed_on_a_real_node_with_tls(tmp_path, monkeypatch):
     monkeypatch.setattr(team, "PEOPLE", 2)
     monkeypatch.setattr(team, "CHAT_SHARES", {2: 1})

@@ -50,7 +50,7 @@ def url(tmp_path, monkeypatch):
         cluster.kill_now()
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 10)
     monkeypatch.setenv("TELEGRAFT_TOKEN", trio.run(ask_for_sessions, url))

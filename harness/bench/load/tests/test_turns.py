@@ -103,6 +103,7 @@ def test_leftover_work_of_one_node_is_not_divided_among_cores(cores, work_s, wal
     assert processes.wall_time_s(work_s) == wall_s
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("build", "suffix"), [(sys.version, ""), ("3.99.1 (main)", " on Python 3.99.1")])
 def test_baseline_on_another_python_says_so(build, suffix, tmp_path):
     for name, output in (("telegraft", "telegraft 0.5.0"), ("python3", build)):

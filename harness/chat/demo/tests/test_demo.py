@@ -19,7 +19,8 @@ import httpx2
 import psutil
 import pytest
 
-from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.seed_search import first_found
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.node_main import main as start_node
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -27,6 +28,11 @@ DEMO = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "demo", "--json"]
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""
+
+SIDE_CHECKS = (
+    "session [0-9]+ was used|chat [0-9]+ was delivered|received message [0-9]+ of chat [0-9]+"
+    "|still stores bytes of file"
+)
 
 
 def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
@@ -37,33 +43,23 @@ def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
     return done.returncode, json.loads(done.stdout)
 
 
-@pytest.mark.nightly
-def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
-    options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
+@pytest.mark.long
+@sampled("no-dedupe")
+@pytest.mark.parametrize("bug", [bug for bug in DEMONSTRATED if bug != "lost-vote"])
+def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path, bug: str) -> None:
+    options = ("--duration", sized("2", "15"), "--bug", bug, "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
         code, record = demo(tmp_path, "--seed", str(seed), *options)
         return record if code == 1 else None
 
-    record = first_found(seeds_from(1, 4), found)
-    assert (record["verdict"], record["bug"]) == ("invalid", "no-dedupe")
-    assert 1 <= len(record["core"]) <= 4
-    # What is done twice shows as a second message, a refused join, a name that is taken: whichever a client saw first.
-    assert {int(index) for index in re.findall(r"#(\d+)", record["reason"])} >= set(record["core"])
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("bug", [bug for bug in DEMONSTRATED if bug != "lost-vote"])
-def test_each_injected_bug_is_found_within_three_seeds(tmp_path: Path, bug: str) -> None:
-    for seed in (1, 2, 3):
-        code, record = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
-        if code == 1:
-            side_checks = "session [0-9]+ was used|chat [0-9]+ was delivered|received message [0-9]+ of chat [0-9]+"
-            side_checks += "|still stores bytes of file"
-            is_replayed = record["evidence"] or record["class"] == "unrequested-write"
-            assert 1 <= len(record["core"]) <= 4 or is_replayed or re.search(side_checks, record["reason"])
-            return
-    pytest.fail(f"{bug} was not found: {record}")
+    record = first_found((1, 2, 3), found)
+    assert (record["verdict"], record["bug"]) == ("invalid", bug)
+    is_replayed = record["evidence"] or record["class"] == "unrequested-write"
+    assert 1 <= len(record["core"]) <= 4 or is_replayed or re.search(SIDE_CHECKS, record["reason"])
+    if bug == "no-dedupe":  # it shows as a second message, a refused join or a taken name: whichever a client saw first
+        assert 1 <= len(record["core"]) <= 4
+        assert {int(index) for index in re.findall(r"#(\d+)", record["reason"])} >= set(record["core"])
 
 
 @contextmanager
@@ -111,7 +107,7 @@ def wait_until_gone(pids: list[int]) -> None:
         time.sleep(0.02)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_run_serves_its_web_ui_and_faults_and_ends_cleanly_when_interrupted(tmp_path: Path) -> None:
     with chatting(tmp_path) as (process, pids), httpx2.Client(trust_env=False, follow_redirects=True) as http:
         url = next(line for line in process.stderr if line.endswith("/#nodes\n"))

@@ -28,7 +28,6 @@ async def test_chat_that_a_guest_has_deleted_is_reported_without_an_error(tmp_pa
     assert said == [f"The chat cannot be opened again: {refusal}"]
 
 
-@pytest.mark.nightly
 async def test_guests_can_use_the_nodes_of_a_run(tmp_path):
     cluster = await prepare(tmp_path, nodes=3, name="demo")
     async with trio.open_nursery() as links:

@@ -9,6 +9,7 @@ import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, check
 from linearizability.history import History
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.oracle import chat_model, excuses
 from telegraft.harness.chat.oracle.commands import MANAGE, RULES_VERSIONS
 from telegraft.harness.chat.oracle.decision import refute_relaxed
@@ -274,11 +275,12 @@ def test_a_violation_after_many_invitations_is_found_without_trying_each_upgrade
     assert last.index in [op.index for op in result.core]
 
 
+@pytest.mark.long
 def test_the_relaxation_refutes_no_correct_history():
     old = [PEEK, DELETE, PROMOTE, CLOSE, INVITE, INVITE._replace(actor=ANN), UNINVITE, REMOVE, JOIN]
     new = [*old, BAN, BAN, spec.Decline(CY, TEA, ""), spec.Leave(CY, TEA, "")]
     newest = [INVITE, INVITE._replace(user_id=100), PUT_OUT, JOIN, UNINVITE, spec.Leave(BEN, TEA, "")]
-    for seed in range(150):
+    for seed in range(sized(40, 150)):
         rng = random.Random(seed)
         script = [V0, *rng.choices(old, k=4), V6, *rng.choices(new, k=5), V7, *rng.choices(new, k=5)]
         history = played(*script, rng.choice([V10, V11]), *rng.choices(newest, k=5))

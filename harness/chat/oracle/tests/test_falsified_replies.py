@@ -14,6 +14,7 @@ import pytest
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.formats.reader import read_stream
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.oracle.commands import BY_NAME, COMMANDS, QUERIES
 from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
 from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
@@ -199,11 +200,12 @@ def one_of_each_change():
     ],
 )
 def test_each_change_gets_the_verdict_of_the_brute_force(situation):
+    step = sized(3, 1)
     verdicts = Counter()
-    for history, (path, change, reply) in one_of_each_change():
+    for history, (path, change, reply) in one_of_each_change()[::step]:
         verdicts[compare(situation(history, reply), (history[-1], path, change))] += 1
     assert (verdicts["valid"] == 0) is (situation is after_the_true_reply)
-    assert verdicts["invalid"] >= 150
+    assert verdicts["invalid"] >= 150 / step
 
 
 def test_search_alone_refutes_each_change():

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
-from linearizability.tests.support import long_except
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.oracle import chat_model
 from telegraft.harness.chat.oracle.commands import BY_NAME, MANAGE
 from telegraft.harness.chat.oracle.evidence import Evidence
@@ -45,7 +45,7 @@ from telegraft.spec.chat import without_accounts
 
 
 def test_histories_of_the_specification_are_valid() -> None:
-    for seed in range(40):
+    for seed in range(sized(10, 40)):
         result = judged(simulate(seed))
         assert result.verdict is Verdict.VALID, (seed, result.reason, result.progress)
 
@@ -71,7 +71,7 @@ LESS: dict[str, dict[str, Any]] = {
 @pytest.mark.long
 @pytest.mark.parametrize("less", LESS)
 def test_a_valid_history_with_less_information_is_not_invalid(less: str) -> None:
-    for seed in range(60):
+    for seed in range(sized(20, 60)):
         draw = random.Random(seed)
         operations = [
             replace(op, **LESS[less]) if op.outcome is Outcome.OK and draw.random() < 0.2 else op
@@ -94,19 +94,12 @@ def test_an_operation_of_unknown_outcome_contradicts_no_other(fast: bool) -> Non
 
 
 @pytest.mark.long
-def test_a_busy_chat_is_checked_in_seconds() -> None:
-    mix = replace(BUSY, operations=3000)
-    operations = simulate(1, mix)
-    result = judged(operations)
+@pytest.mark.parametrize("seed", sized([1], range(5)))
+def test_a_busy_chat_is_checked_in_seconds(seed: int) -> None:
+    mix = replace(BUSY, operations=sized(1500, 8000))
+    result = judged(simulate(seed, mix))
     assert result.verdict is Verdict.VALID, (result.reason, result.progress)
-    assert result.operations > 3000
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize("seed", range(5))
-def test_a_chat_of_thousands_of_messages(seed: int) -> None:
-    result = judged(simulate(seed, replace(BUSY, operations=8000)))
-    assert result.verdict is Verdict.VALID, (result.reason, result.progress)
+    assert result.operations > mix.operations
 
 
 BUSY = Mix(
@@ -156,24 +149,26 @@ def private_histories(start: int, stop: int, chats: int) -> Iterator[list[Operat
 
 @pytest.mark.long
 @pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories, private_histories])
-def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any]) -> None:
-    said = disagreements(histories(0, 250, 1))
+@pytest.mark.parametrize("start", sized([0], [0, *range(10_000, 50_000, 5_000)]))
+def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any], start: int) -> None:
+    said = disagreements(histories(start, start + sized(80, 5_000), 1))
     assert set(said) == {(True, "valid"), (False, "invalid")}, said
-    assert min(said.values()) > 40
+    assert min(said.values()) > sized(12, 40)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories])
 def test_two_chats_agree_with_brute_force(histories: Callable[..., Any]) -> None:
-    said = disagreements(histories(0, 250, 2))
-    assert said[True, "valid"] > 40
-    assert said[False, "invalid"] > 40
+    said = disagreements(histories(0, sized(80, 250), 2))
+    assert said[True, "valid"] > sized(12, 40)
+    assert said[False, "invalid"] > sized(12, 40)
     assert set(said) == {(True, "valid"), (False, "invalid")}, said
 
 
-@pytest.mark.parametrize("kind", long_except("read", BY_NAME))
+@pytest.mark.long
+@pytest.mark.parametrize("kind", BY_NAME)
 def test_a_replaced_reply_gets_the_verdict_of_the_brute_force(kind):
-    assert replaced_replies(kind, range(12))[False] >= 4
+    assert replaced_replies(kind, range(sized(5, 12)))[False] >= sized(2, 4)
 
 
 def replaced_replies(kind, seeds):
@@ -199,14 +194,6 @@ def replaced_replies(kind, seeds):
                 )
                 verdicts[is_valid] += 1
     return verdicts
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("start", range(10_000, 50_000, 5_000))
-def test_one_chat_agrees_with_brute_force_at_length(start: int) -> None:
-    for histories in (clear_histories, ambiguous_histories):
-        said = disagreements(histories(start, start + 5_000, 1))
-        assert set(said) == {(True, "valid"), (False, "invalid")}, said
 
 
 # --- expired answers ---------------------------------------------------------------------------------------------

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.oracle.tests.chat_histories import MURKY, PRIVATE, TINY, WIDE, changed, perturbed, simulate
 from telegraft.harness.chat.oracle.tests.chat_script import judged
 
@@ -60,25 +61,17 @@ def result_line(seed: int, *, fast: bool = True) -> str:
     return " ".join([str(result.anomaly), *(str(op.index) for op in result.core)])
 
 
-def assert_as_recorded(seeds: range) -> None:
+def test_histories_have_the_recorded_results() -> None:
     recorded = RECORDED.read_text().splitlines()
     assert len(recorded) == HISTORIES
+    seeds = range(0, HISTORIES, sized(20, 1))
     assert {seed: result_line(seed) for seed in seeds} == {seed: recorded[seed] for seed in seeds}
-
-
-def test_a_sample_has_the_recorded_results() -> None:
-    assert_as_recorded(range(0, HISTORIES, 20))
 
 
 def test_search_alone_gives_the_recorded_classes_for_a_sample() -> None:
     recorded = RECORDED.read_text().splitlines()
-    for seed in range(0, HISTORIES, 20):
+    for seed in range(0, HISTORIES, sized(40, 20)):
         assert result_line(seed, fast=False).split()[0] == recorded[seed].split()[0], seed
-
-
-@pytest.mark.nightly
-def test_all_histories_have_the_recorded_results() -> None:
-    assert_as_recorded(range(HISTORIES))
 
 
 if __name__ == "__main__":

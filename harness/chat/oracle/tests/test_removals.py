@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from linearizability import Verdict
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from telegraft.harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
 from telegraft.harness.chat.oracle.tests.chat_script import judged
@@ -13,7 +14,7 @@ from telegraft.harness.chat.oracle.tests.sequential_histories import ANN, BEN, T
 from telegraft.spec import chat as spec
 
 WEIGHTS = (("make_private", 1), ("invite", 4), ("manage", 4), ("decline", 3), ("join", 2), ("leave", 2), ("read", 1))
-SEEDS = 50
+SEEDS = sized(16, 50)
 ADMISSION = replace(PRIVATE, users=2, operations=14, weights=WEIGHTS)
 BANS = replace(ADMISSION, weights=(*WEIGHTS, ("join", 5), ("list_chats", 2)), manage=("ban", "ban", "unban"))
 

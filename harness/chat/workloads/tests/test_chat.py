@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from telegraft.dev.seed_search import seeds_from
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.workloads import chat
 from telegraft.harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
@@ -23,6 +23,7 @@ from telegraft.model_checks.mutants import Bug, injected
 from telegraft.model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 
 PARAMS = ChatParams(seed=5, duration_s=20, clients=4)
+SHORTER = ChatParams(seed=5, duration_s=sized(8, 20), clients=4)
 
 
 async def recorded(service: Any, params: ChatParams = PARAMS) -> tuple[Recorder, bytes, str]:
@@ -143,7 +144,7 @@ def assert_every_chat_is_read_to_its_end(service: SpecifiedService, history: byt
 async def test_workload_on_the_specification_with_lost_replies_is_valid(
     autojump_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
-    _, history, _ = await recorded(SpecifiedService(lost_share=0.02))
+    _, history, _ = await recorded(SpecifiedService(lost_share=0.02), SHORTER)
     path = tmp_path / "history.jsonl"
     path.write_bytes(history)
     judgement = check_history(path, 60, "chat")
@@ -154,7 +155,7 @@ async def test_workload_on_the_specification_with_lost_replies_is_valid(
 async def test_a_service_that_forgets_its_stored_responses_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
-    assert 1 <= len(await contradiction(tmp_path, PARAMS, forgets_answers=True)) <= 4
+    assert 1 <= len(await contradiction(tmp_path, SHORTER, forgets_answers=True)) <= 4
 
 
 @pytest.mark.long

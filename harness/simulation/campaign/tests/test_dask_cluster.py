@@ -17,7 +17,7 @@ from telegraft.harness.simulation.campaign.tests.stand_ins import act
 from telegraft.harness.simulation.cluster.plan import Plan
 lazy from telegraft.harness.campaign import dask_cluster, versions
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.long
 
 
 def test_dask_runner_matches_local_results_and_handles_lost_or_mismatched_workers(tmp_path, monkeypatch):

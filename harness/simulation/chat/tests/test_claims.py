@@ -16,7 +16,6 @@ def test_administration_is_recovered_after_a_power_loss():
     assert run_plan(plan).failure is None
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize(("options", "detail"), [(BEHIND_PROXY, "have no claim secret"), ({}, "ignore a request")])
 def test_nodes_that_offer_no_claims_fail_the_run(options, detail, monkeypatch):
     monkeypatch.setattr("telegraft.impl.chat.node.claims.Claims.run", staticmethod(trio.sleep_forever))

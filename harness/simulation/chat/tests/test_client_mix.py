@@ -12,7 +12,6 @@ from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.plans.coverage import required_events
 from telegraft.harness.simulation.plans.draw import draw_plan
 from telegraft.harness.simulation.plans.run import run_plan
-from telegraft.harness.tests.new_commands import unless_commands_are_new
 from telegraft.impl.api.openapi import OPERATIONS, template
 
 
@@ -45,7 +44,7 @@ def test_new_call_does_not_shift_a_plan(monkeypatch):
     assert run_plan(plan).digest == digest
 
 
-@unless_commands_are_new(pytest.mark.long)
+@pytest.mark.long
 @pytest.mark.parametrize("auth", ["header", "required"])
 def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
     made, call = [], Visitors._call

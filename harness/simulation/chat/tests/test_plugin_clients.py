@@ -5,6 +5,7 @@ import os
 import pytest
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.plugin_clients import COVERAGE, program_problem
 from telegraft.harness.simulation.chat.simulation import ChatSimulation
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
@@ -74,7 +75,7 @@ def test_read_of_an_unwritten_value_is_shown_with_the_last_write(tmp_path):
     assert failure.detail.endswith(f"last completed write before that is operation {write[0].removeprefix('#')}")
 
 
-@pytest.mark.nightly
+@sampled("put that keeps")
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [
@@ -96,7 +97,6 @@ def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
     assert 'refuses {"get":"k"}' in program_problem(changed(tmp_path, '{"get":', '{"read":'))
 
 
-@pytest.mark.slow
 def test_first_seed_aims_faults_at_the_moments_that_general_plans_seldom_reach():
     outcome = run_plan(draw_plan(1, state_machine=str(KV)))
     assert outcome.failure is None

@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.simulation.chat.checks.node_probes import is_probe
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
@@ -82,12 +83,14 @@ CASES = {
 }
 """A plan and a bug, by the property that must fail."""
 
+KNOWN_SEEDS = {"stale-read-index": 2, "needless-refusal: retry": 2}
+
 
 @pytest.mark.parametrize("case", CASES)
 def test_component_that_breaks_its_contract_fails_the_run(case):
     plan, bug = CASES[case]
     with injected(Bug(case, "", (bug,))):
-        failures = (run_plan(replace(plan, seed=seed)).failure for seed in range(5))
+        failures = (run_plan(replace(plan, seed=seed)).failure for seed in seeds_from(KNOWN_SEEDS.get(case, 0), 5))
         failure = next(filter(None, failures))
     assert failure.property == case.partition(":")[0], failure.detail
 

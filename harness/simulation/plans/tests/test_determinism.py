@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.campaign.replay import load_plan
 from telegraft.harness.simulation.plans.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.plans.run import run_plan
@@ -19,22 +20,35 @@ pytestmark = pytest.mark.long
 CORPUS = sorted(Path(__file__).resolve().parents[2].glob("tests/corpus/*.json"))
 """Plans that a guided campaign kept, because they reach code that the seeds of ``telegraft verify`` do not."""
 
+SHORT = "short"
+"""Names the first part of a drawn plan, in which a node is killed while it installs a snapshot."""
+
 GROUPS = {
-    "TLS": [CYCLE.index("transfers")],  # OpenSSL's randomness must not reach the outcome
-    "corpus 1": pytest.param(CORPUS[::2], marks=pytest.mark.nightly),
-    "corpus 2": pytest.param([*CORPUS[1::2], CYCLE.index("embedded")], marks=pytest.mark.nightly),
-    **{f"themes {first}": pytest.param(range(first, len(CYCLE), 4), marks=pytest.mark.slow) for first in range(4)},
+    "short, with TLS": [SHORT],  # OpenSSL's randomness must not reach the outcome
+    "corpus 1": CORPUS[::2],
+    "corpus 2": [*CORPUS[1::2], CYCLE.index("embedded")],
+    **{f"themes {first}": range(first, len(CYCLE), 4) for first in range(4)},
 }
+
+
+def plan_named(name):
+    if name == SHORT:
+        plan = draw_plan(CYCLE.index("transfers"))
+        assert plan.tls
+        faults = tuple(fault for fault in plan.faults if fault.at_s < 1)
+        return msgspec.structs.replace(plan, duration_s=2.0, faults=faults, workloads={"snapshot-contents": 10})
+    return draw_plan(int(name)) if name.isdigit() else load_plan(Path(name))
 
 
 def summary(name):
     """Return the name of a seed or plan, its digest, and a hash of the rest of its outcome."""
-    outcome = run_plan(draw_plan(int(name)) if name.isdigit() else load_plan(Path(name)))
+    outcome = run_plan(plan_named(name))
     assert outcome.failure is None, (name, outcome.failure)
     rest = blake2b(msgspec.json.encode(msgspec.structs.replace(outcome, cpu_s=0.0)), digest_size=8).hexdigest()
     return f"{name} {outcome.digest} {rest}"
 
 
+@sampled("TLS")
 @pytest.mark.parametrize("group", GROUPS.values(), ids=GROUPS.keys())
 def test_plans_pass_whatever_the_hash_seed_and_earlier_runs_with_the_same_outcome(group):
     assert CORPUS

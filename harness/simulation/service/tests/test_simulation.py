@@ -215,7 +215,6 @@ def test_plan_with_a_fault_of_the_chat_is_rejected():
         check_plan(plan_for("CORRECT", faults=(Fault("lost-database", 0),)))
 
 
-@pytest.mark.nightly
 def test_service_that_a_test_creates_fails_with_its_diagnosis_and_a_saved_plan(tmp_path):
     with pytest.raises(AssertionError, match=r"(?s)incomplete-snapshot.*self\.value"):
         assert_valid_in_simulation(Service(RestoresNothing, write_and_read), seeds=1, shrink=False, out=tmp_path)

@@ -4,7 +4,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.simulation.chat.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSHOT
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.draw import CYCLE, draw_plan
@@ -88,16 +88,16 @@ def test_plan_fails_with_the_injected_bug(mutant, plan, violated):
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 @pytest.mark.parametrize(
-    "plan", [MESSAGES, SCENARIOS, READINESS, SMALL_FILE, FILE, FAR_CLIENT, WIDE_SNAPSHOT, BLACK_HOLES]
+    "plan",
+    sized([MESSAGES], [MESSAGES, SCENARIOS, READINESS, SMALL_FILE, FILE, FAR_CLIENT, WIDE_SNAPSHOT, BLACK_HOLES]),
 )
 def test_plan_passes_without_a_bug(plan):
     assert run_plan(plan).failure is None
 
 
 @pytest.mark.long
-@pytest.mark.nightly
+@sampled("snapshot")
 @pytest.mark.parametrize(("plan", "event"), [(LOG, FROM_LOG), (SNAPSHOT, FROM_SNAPSHOT)], ids=["log", "snapshot"])
 def test_returning_node_catches_up_from_the_intended_source_and_repeats_exactly(plan, event):
     outcome = run_plan(plan)
