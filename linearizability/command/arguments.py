@@ -10,6 +10,10 @@ from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP
 lazy from linearizability.models.reply_modes import MEANINGS, ReplyMeaning
 lazy from linearizability.models.transactions.levels import KNOWN_LEVELS, LevelName
 
+# A dataclass would import a lazy name in the type of a field, even a quoted one.
+type Replies = ReplyMeaning | Literal[""]
+type Level = LevelName | Literal[""]
+
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
 
@@ -83,10 +87,10 @@ class Arguments:
     follow: bool = False
     program: str = "telegraft check"
     initial: str = ""
-    replies: "ReplyMeaning | Literal['']" = ""
+    replies: Replies = ""
     junit: Path | None = None
     markdown: Path | None = None
-    level: "LevelName | Literal['']" = ""
+    level: Level = ""
     availability: str = ""
     more_histories: tuple[Path, ...] = ()
 

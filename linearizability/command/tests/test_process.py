@@ -15,7 +15,7 @@ from linearizability.__main__ import main
 from linearizability.models.keyed import Keyed
 from linearizability.tests.command_line import history
 
-MAX_OWN_MODULES = 83
+MAX_OWN_MODULES = 82
 
 UNUSED_LIBRARIES = "typer importlib.metadata importlib.resources xml hashlib shutil"
 UNUSED_MODULES = (

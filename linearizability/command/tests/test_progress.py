@@ -11,7 +11,6 @@ import pytest
 
 from linearizability import checker
 from linearizability.__main__ import main
-from linearizability.explanation import explanation
 from linearizability.formats.reader import RecordReader
 from linearizability.shared_output import progress
 
@@ -63,7 +62,7 @@ def test_each_phase_is_shown_and_erased_before_the_result(terminal, hold):
     Path("keyed").write_text("".join(json.dumps(record) + "\n" for record in records))
     hold(RecordReader, "history", "file 2 of 2: reading, 100%")
     hold(checker, "_fast_check_partitions", "file 2 of 2: checking, 0 of 2 partitions")
-    hold(explanation, "explain_violation", "file 2 of 2: explaining")
+    hold(checker, "explain_violation", "file 2 of 2: explaining")
     assert terminal.check("missing", "keyed", "--model", "register", "--partition", "0") == 1
 
     *drawn, result = terminal.received.split("\r\n")[1].split("\r")
