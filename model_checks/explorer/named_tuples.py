@@ -137,20 +137,25 @@ def _package_of(value: Any) -> str:
     return str(name).partition(".")[0]
 
 
-def _location(package: str) -> Path | None:
+def _location(package: str) -> str | None:
     names = _globals_of(sys.modules.get(package))
     file = names.get("__file__") or next(iter(names.get("__path__") or ()), None)
-    return Path(file) if file else None
+    return str(file) if file else None
 
 
 def _is_foreign(package: str) -> bool:
     """Return whether a package belongs neither to us nor to the standard library, whatever its name."""
-    file = _location(package)
     if package in OUR_PACKAGES:
         return False
     if package in sys.stdlib_module_names:
-        return file is not None and not file.is_relative_to(STANDARD_LIBRARY)
+        file = _location(package)
+        return file is not None and not _is_in_standard_library(file)
     return True
+
+
+@cache
+def _is_in_standard_library(file: str) -> bool:
+    return Path(file).is_relative_to(STANDARD_LIBRARY)
 
 
 def is_users_package(package: str) -> bool:
@@ -160,7 +165,7 @@ def is_users_package(package: str) -> bool:
 
 def _is_installed(package: str) -> bool:
     file = _location(package)
-    return file is not None and not {"site-packages", "dist-packages"}.isdisjoint(file.parts)
+    return file is not None and not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
 
 
 def _subclasses(kind: type) -> Iterator[Any]:

@@ -6,6 +6,7 @@ import linecache
 import os
 import sys
 from contextlib import suppress
+from functools import lru_cache
 from importlib import import_module
 from importlib.machinery import PathFinder
 from itertools import chain
@@ -52,12 +53,22 @@ def model_namespaces(specification: Any) -> list[Namespace]:
     return list(found.values())
 
 
-def _imported_in_functions(namespace: Namespace) -> set[str]:
+def _imported_in_functions(namespace: Namespace) -> frozenset[str]:
     """Return the modules that a module imports inside its functions, and load those that lie beside it."""
+    names = _imports_in_functions(source_of(namespace))
+    for name in sorted(names):
+        if PathFinder.find_spec(name.partition(".")[0], [os.path.dirname(namespace["__file__"])]):
+            with suppress(Exception, SystemExit):  # it may be no module, or one that the model never needs
+                import_module(name)
+    return names
+
+
+@lru_cache(maxsize=64)
+def _imports_in_functions(source: str) -> frozenset[str]:
     try:
-        tree = ast.parse(source_of(namespace))
+        tree = ast.parse(source)
     except SyntaxError, ValueError:  # the file has changed since it was loaded
-        return set()
+        return frozenset()
 
     names = set()
     functions = (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef))
@@ -66,12 +77,7 @@ def _imported_in_functions(namespace: Namespace) -> set[str]:
             names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
             names |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)}
-
-    for name in sorted(names):
-        if PathFinder.find_spec(name.partition(".")[0], [os.path.dirname(namespace["__file__"])]):
-            with suppress(Exception, SystemExit):  # it may be no module, or one that the model never needs
-                import_module(name)
-    return names
+    return frozenset(names)
 
 
 def source_of(namespace: Namespace, file: str | None = None) -> str:
