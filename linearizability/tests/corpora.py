@@ -17,6 +17,7 @@ import pytest
 
 from linearizability import History, formats
 from linearizability.verdict import ExitCode
+from telegraft.dev import sizes
 
 PROJECT = Path(__file__).resolve().parents[2]
 FETCH_COMMAND = "python -m linearizability.tests.corpora"
@@ -100,7 +101,7 @@ def fetch(source: Source, target: Path) -> None:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog=FETCH_COMMAND, description=__doc__)
-    parser.add_argument("--test", action="store_true", help="then run the tests of these histories, in all tiers")
+    parser.add_argument("--test", action="store_true", help="then run the tests of these histories, at full size")
     options = parser.parse_args(arguments)
 
     for name, source in SOURCES.items():
@@ -113,7 +114,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"{name}: {len(source.files)} histories")
 
     if options.test:
-        return pytest.main(["-q", "-m", "", str(Path(__file__).with_name("test_corpora.py"))])
+        command = [sys.executable, "-m", "pytest", "-q", "-m", "", str(Path(__file__).with_name("test_corpora.py"))]
+        return subprocess.call(command, env={**os.environ, sizes.VARIABLE: "full"})
     return ExitCode.VALID
 
 

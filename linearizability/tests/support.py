@@ -30,5 +30,5 @@ def sequential(calls, key=None):
 
 
 def long_except(quick: str, names: Iterable[str]) -> list[Any]:
-    """Return test parameters of which only ``quick`` runs in the default tier."""
+    """Return test parameters of which only ``quick`` runs in the quick tier."""
     return [pytest.param(name, marks=() if name == quick else pytest.mark.long) for name in names]

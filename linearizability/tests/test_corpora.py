@@ -7,26 +7,20 @@ from linearizability.models import find
 from linearizability.models.transactions.list_append import ListAppend
 from linearizability.search import DEFAULT_ENGINE, ENGINES
 from linearizability.tests.corpora import ETCD_LOGS, KV_HISTORIES, read_or_skip
+from telegraft.dev.sizes import sized
 
 VALID_ETCD_LOGS = {2, 5, 7, 18, 25, 31, 38, 45, 48, 49, 51, 53, 56, 67, 75, 76, 80, 87, 92, 98, 100, 101, 102}
 """The logs that are linearizable according to Porcupine's tests."""
 
-OTHER_ENGINES = [engine for engine in ENGINES if engine != DEFAULT_ENGINE]
 
-
-@pytest.mark.parametrize(
-    ("engine", "stride"),
-    [
-        pytest.param(DEFAULT_ENGINE, 1, marks=pytest.mark.long),
-        *(pytest.param(engine, 5, marks=pytest.mark.long) for engine in OTHER_ENGINES),
-        *(pytest.param(engine, 1, marks=pytest.mark.slow) for engine in OTHER_ENGINES),
-    ],
-)
-def test_porcupine_histories_have_their_known_verdicts(engine: str, stride: int) -> None:
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ENGINES)
+def test_porcupine_histories_have_their_known_verdicts(engine: str) -> None:
     cases = [(file, "cas-register", number in VALID_ETCD_LOGS) for number, file in ETCD_LOGS.items()]
     cases += [(file, "kv", file.endswith("-ok.txt")) for file in KV_HISTORIES]
     assert len(cases) == 108
 
+    stride = 1 if engine == DEFAULT_ENGINE else sized(5, 1)
     for file, model, is_valid in cases[::stride]:
         result = check(find(model), read_or_skip("porcupine", file).operations, explain=False, engine=engine)
         assert result.verdict is (Verdict.VALID if is_valid else Verdict.INVALID), file

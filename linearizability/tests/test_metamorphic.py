@@ -10,10 +10,11 @@ import pytest
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
 from linearizability.tests.histories import SUBJECTS, Subject, draw
+from telegraft.dev.sizes import sized
 
 pytestmark = pytest.mark.long
 
-HISTORIES_PER_MODEL = 80
+HISTORIES_PER_MODEL = sized(40, 80)
 
 MOST_OPERATIONS = 12
 """More than brute force could do: here the checker is compared with itself."""

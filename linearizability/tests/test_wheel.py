@@ -58,7 +58,7 @@ def test_optional_integrations_are_never_imported() -> None:
             assert f"linearizability.{Path(name).stem}" not in path.read_text(), path
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
     """Built without a network by what is installed here, installed alone into a fresh environment, and used."""
     build = [sys.executable, "-P", "-m", "pip", "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--quiet"]

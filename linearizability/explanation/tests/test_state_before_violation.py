@@ -18,8 +18,9 @@ from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.support import sequence
 from linearizability.values import MAX_DESCRIPTION_CHARACTERS, shorten
+from telegraft.dev.sizes import sized
 
-HISTORIES_PER_MODEL = 120
+HISTORIES_PER_MODEL = sized(70, 120)
 
 
 def returns_of(operations):

@@ -11,6 +11,7 @@ from linearizability import HistoryError
 from linearizability.formats import files, json_splitter, jsonl, reader
 from linearizability.formats.tests.random_records import random_text
 from linearizability.formats.tests.test_batches import decoder  # noqa: F401 (a fixture)
+from telegraft.dev.sizes import sized
 
 LAYOUTS = {  # the indentation, and the text before, between and after the records
     "one line": (None, "[", ", ", "]"),
@@ -75,7 +76,7 @@ def random_records(rng):
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.usefixtures("decoder")
 def test_each_record_is_read_with_its_first_line(monkeypatch, layout):
-    for seed in range(25):
+    for seed in range(sized(12, 25)):
         rng = Random(seed)
         monkeypatch.setattr(jsonl, "PIECE_CHARACTERS", rng.choice([7, 600]))
         records = random_records(rng)

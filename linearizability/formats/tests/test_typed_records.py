@@ -10,8 +10,9 @@ from linearizability.formats import files, jsonl, reader
 from linearizability.formats.reader import NotPairs
 from linearizability.formats.tests.random_records import random_text
 from linearizability.history import validated
+from telegraft.dev.sizes import sized
 
-SEEDS = range(500)
+SEEDS = range(sized(200, 500))
 
 
 def outcome(text, moves_keys):

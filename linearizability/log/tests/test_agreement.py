@@ -3,7 +3,6 @@
 ``python -m linearizability.log.tests.test_agreement 100000`` does as many as it is told.
 """
 
-import os
 import sys
 from collections import Counter
 
@@ -18,13 +17,10 @@ from linearizability.log.tests.seeded_histories import history
 from linearizability.models.log import Log
 from linearizability.recording_mistakes.other_readings import AmbiguousHistory
 from linearizability.search import ENGINES
-from linearizability.search.tests.comparison import PARTS
+from linearizability.search.tests.comparison import seed_ranges
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.support import no_tick
-
-DEFAULT_HISTORIES = 1_500
-SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 
 
 def compare(seeds: range) -> Counter[str]:
@@ -72,11 +68,12 @@ def _is_first(model: Log, seed: int, operations: list[Operation], offending: Ope
 
 
 @pytest.mark.long
-def test_the_log_check_agrees_with_the_search_and_brute_force() -> None:
-    seen = compare(range(DEFAULT_HISTORIES))
-    assert seen["valid"] > DEFAULT_HISTORIES // 3
-    assert seen["invalid"] > DEFAULT_HISTORIES // 5
-    assert seen["left to the search"] < DEFAULT_HISTORIES // 10
+@pytest.mark.parametrize("seeds", seed_ranges(800), ids=str)
+def test_the_log_check_agrees_with_the_search_and_brute_force(seeds: range) -> None:
+    seen = compare(seeds)
+    assert seen["valid"] > len(seeds) // 3
+    assert seen["invalid"] > len(seeds) // 5
+    assert seen["left to the search"] < len(seeds) // 10
     assert seen["without a contradiction"] < seen["invalid"] // 20
 
 
@@ -87,14 +84,6 @@ def test_the_log_check_agrees_in_corner_cases(name: str) -> None:
     result = check(model, operations, allow_vacuous=True)
     assert result.verdict is expected
     assert result.partitions[0].method == ("search" if name == "the same message twice" else METHOD)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("part", range(PARTS))
-def test_the_log_check_agrees_on_more_histories(part: int) -> None:
-    first = DEFAULT_HISTORIES + part * SLOW_HISTORIES // PARTS
-    seen = compare(range(first, first + SLOW_HISTORIES // PARTS))
-    assert min(seen.values()) > 0
 
 
 @pytest.mark.long

@@ -12,6 +12,7 @@ from linearizability.log.online import FIRST_CAPACITY, Following, _RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.log.tests.seeded_histories import history
 from linearizability.tests.support import no_tick
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.histories.concurrent_clients import Shape
 from telegraft.harness.bench.histories.objects import log_history
 
@@ -64,10 +65,9 @@ def compare(seeds: range) -> Counter[str]:
     return seen
 
 
-@pytest.mark.parametrize(
-    "histories", [pytest.param(1_000, marks=pytest.mark.long), pytest.param(10_000, marks=pytest.mark.slow)]
-)
-def test_the_online_check_stops_exactly_at_the_first_impossible_reply(histories: int) -> None:
+@pytest.mark.long
+def test_the_online_check_stops_exactly_at_the_first_impossible_reply() -> None:
+    histories = sized(1_000, 10_000)
     seen = compare(range(histories))
     assert seen["at once"] > histories // 20
     assert seen["at once, too"] > 5 * seen["later"]

@@ -1,6 +1,5 @@
 """Compares the checks of the sparse-log, joined-logs and group-log models with brute force."""
 
-import os
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
@@ -22,24 +21,22 @@ from linearizability.models.log.joined_logs import JoinedLogs
 from linearizability.models.log.sparse_log import SparseLog
 from linearizability.models.monitoring import run_monitor
 from linearizability.search import ENGINES
-from linearizability.search.tests.comparison import PARTS
+from linearizability.search.tests.comparison import MANY_HISTORIES, seed_ranges
 from linearizability.tests.brute_force import explainable
-from telegraft.dev.sizes import sampled
-
-SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
+from telegraft.dev.sizes import sized
 
 
 class Case(NamedTuple):
     history: Callable[[int], list[Operation]]
     method: str
-    histories: int
+    histories: int  # at the small size
     classes: tuple[str, ...] = ()  # that many of them show
 
 
 CASES = {
-    "sparse-log": Case(sparse_history, "sparse log", 500, ("gap", "diverged")),
-    "joined-logs": Case(joined_history, "product of logs", 1_500, ("torn-read", "stale-read")),
-    "group-log": Case(group_history, "group log", 1_500),
+    "sparse-log": Case(sparse_history, "sparse log", 400, ("gap", "diverged")),
+    "joined-logs": Case(joined_history, "product of logs", 800, ("torn-read", "stale-read")),
+    "group-log": Case(group_history, "group log", 800),
 }
 
 
@@ -71,22 +68,15 @@ def compare(name: str, seeds: range) -> Counter[str]:
 
 
 @pytest.mark.long
-@sampled("group-log")
-@pytest.mark.parametrize("name", CASES)
-def test_the_log_check_agrees_with_the_search_and_brute_force(name: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "seeds"), [(name, seeds) for name, case in CASES.items() for seeds in seed_ranges(case.histories)], ids=str
+)
+def test_the_log_check_agrees_with_the_search_and_brute_force(name: str, seeds: range) -> None:
     case = CASES[name]
-    seen = compare(name, range(case.histories))
+    seen = compare(name, seeds)
     invalid = sum(times for how, times in seen.items() if how.startswith("invalid"))
-    assert min(seen[f"valid by {case.method}"], invalid) > case.histories // 20, seen
+    assert min(seen[f"valid by {case.method}"], invalid) > len(seeds) // 20, seen
     assert all(seen[kind] > 5 for kind in case.classes), seen
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("part", range(PARTS))
-@pytest.mark.parametrize("name", CASES)
-def test_the_log_check_agrees_on_more_histories(name: str, part: int) -> None:
-    first = CASES[name].histories + part * SLOW_HISTORIES // PARTS
-    compare(name, range(first, first + SLOW_HISTORIES // PARTS))
 
 
 def monitored(name: str, seeds: range) -> None:
@@ -104,13 +94,7 @@ def monitored(name: str, seeds: range) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_the_monitor_has_no_false_positives(name: str) -> None:
-    monitored(name, range(1_000))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", CASES)
-def test_the_monitor_has_no_false_positives_in_more_histories(name: str) -> None:
-    monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
+    monitored(name, range(sized(1_000, MANY_HISTORIES // 5)))
 
 
 def test_a_refusal_that_held_at_no_possible_length_is_explained() -> None:

@@ -20,6 +20,7 @@ from linearizability.models.final_reads import ASSUMED_FINAL
 from linearizability.models.keyed import Keyed
 from linearizability.recording import Recording
 from linearizability.report.minimal_history import to_json_lines
+from telegraft.dev.sizes import sized
 
 OK, FAIL, INFO = Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN
 
@@ -369,7 +370,7 @@ def possible_sums(adds, read, must):
 @pytest.mark.parametrize("name", ["eventual-counter", "counter-bounds"])
 def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
     rng, seen = random.Random(2), Counter[str]()
-    for _ in range(2_000):
+    for _ in range(sized(1_000, 2_000)):
         operations = drawn(rng, lambda: rng.randint(-2, 3), lambda: rng.randint(-1, 3))
         adds, reads, finals, closing = parts(operations)
         acknowledged = [op for op in adds if op.outcome is OK and op.input[1]]
@@ -395,7 +396,7 @@ def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
         seen[result.anomaly or verdict] += 1
     assert len(seen) == 5
-    assert min(seen.values()) > 50
+    assert min(seen.values()) > sized(25, 50)
 
 
 @pytest.mark.parametrize(

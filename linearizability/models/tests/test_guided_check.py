@@ -1,6 +1,5 @@
 """Greedy sweeps agree with brute force, give way where they cannot decide, and do little work on long histories."""
 
-import os
 import random
 from collections import Counter
 from dataclasses import replace
@@ -15,16 +14,15 @@ from linearizability.models.register.guide import RegisterGuide
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.tests.monitor_support import sequential
 from linearizability.search import greedy
+from linearizability.search.tests.comparison import MANY_HISTORIES
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, Subject, draw
 from linearizability.tests.support import no_tick
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.histories import concurrent_clients
 from telegraft.harness.bench.histories.concurrent_clients import Shape
 from telegraft.harness.bench.histories.workloads import WORKLOADS, workload_history
-
-HISTORIES = 1_000
-MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000")) // 5
 
 
 def _one_key(name):
@@ -98,13 +96,7 @@ def assert_agrees_with_brute_force(name, seeds):
 @pytest.mark.long
 @pytest.mark.parametrize("name", SMALL)
 def test_a_sweep_agrees_with_brute_force(sweeps_everything, name):
-    assert_agrees_with_brute_force(name, range(HISTORIES))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", SMALL)
-def test_a_sweep_agrees_with_brute_force_in_a_larger_sample(sweeps_everything, name):
-    assert_agrees_with_brute_force(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
+    assert_agrees_with_brute_force(name, range(sized(500, MANY_HISTORIES // 5)))
 
 
 @pytest.fixture
@@ -247,7 +239,7 @@ def test_a_model_with_other_rules_gets_no_sweep(sweeps_everything):
 @pytest.mark.parametrize("name", ["cas-register, rare values", "map, rare values"])
 def test_every_projection_of_a_valid_register_is_valid(name):
     model = SMALL[name].model()
-    for seed in range(HISTORIES):
+    for seed in range(1_000):
         rng = random.Random(f"projection {name} {seed}")
         [part] = model.partition(sorted(draw(rng, SMALL[name], 7), key=by_call)).values()
         guide = RegisterGuide(model, part)

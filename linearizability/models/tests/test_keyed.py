@@ -11,6 +11,7 @@ from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, 
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.tests.histories import SUBJECTS, draw
+from telegraft.dev.sizes import sized
 
 
 @cache
@@ -35,7 +36,7 @@ KEY_STYLES = {"key": with_field, "0": with_position}
 def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
     model, with_key, seen = find(name), KEY_STYLES[spelling], set()
     keys = ["x", 1, True, ("x", 1)]  # Python holds 1 and True for equal
-    for seed in range(60):
+    for seed in range(sized(30, 60)):
         histories = [drawn(f"keyed {name} {seed} {key!r}", name) for key in keys]
         together = [
             replace(

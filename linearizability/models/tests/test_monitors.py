@@ -1,6 +1,5 @@
 """Monitors have no false positives, and find simple violations however hard the search is."""
 
-import os
 from dataclasses import replace
 
 import pytest
@@ -16,26 +15,19 @@ from linearizability.models.tests.monitor_support import (
     on_complete_history,
     sequential,
 )
+from linearizability.search.tests.comparison import MANY_HISTORIES
 from linearizability.subclass_overrides import monitor_of
 from linearizability.tests.histories import SUBJECTS
 from linearizability.tests.support import no_tick
+from telegraft.dev.sizes import sized
 
 MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]
-
-HISTORIES = 250
-MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000")) // 5
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MONITORED)
 def test_monitors_reject_no_valid_history(name):
-    assert_no_false_alarm(name, range(HISTORIES))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", MONITORED)
-def test_monitors_reject_no_valid_history_in_a_larger_sample(name):
-    assert_no_false_alarm(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
+    assert_no_false_alarm(name, range(sized(150, MANY_HISTORIES // 5)))
 
 
 def read(value):

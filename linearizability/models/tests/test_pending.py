@@ -12,10 +12,11 @@ from linearizability.log.tests import histories as logs
 from linearizability.log.tests.seeded_histories import group_history, joined_history, sparse_history
 from linearizability.models import BUILT_IN, find
 from linearizability.tests.histories import SUBJECTS, draw
+from telegraft.dev.sizes import sized
 
 pytestmark = pytest.mark.long
 
-HISTORIES = 100
+HISTORIES = sized(50, 100)
 
 DRAWN: dict[str, Callable[[int], list[Operation]]] = {
     "log": lambda seed: logs.draw(random.Random(f"pending log {seed}")),

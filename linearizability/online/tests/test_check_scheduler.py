@@ -114,7 +114,8 @@ def test_many_clients_with_lost_replies_need_no_full_check(name, monkeypatch):
     assert follower.work == 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@sampled("cas-register", "stack")
 @pytest.mark.parametrize("name", IMPOSSIBLE)
 def test_a_violation_beyond_the_recheck_limit_takes_bounded_work(name, monkeypatch):
     """Above ``MAX_RECHECK_OPERATIONS``, the reason is found without a full check."""

@@ -10,6 +10,7 @@ from linearizability import Model, Verdict, check, formats, models
 from linearizability.command import Arguments, run
 from linearizability.online.follow import StopReason, follow
 from linearizability.report import write_report
+from telegraft.dev.sizes import sized
 
 END_OF_RUN = {"process": "cluster", "type": "info", "f": "end-of-run"}
 
@@ -329,7 +330,7 @@ def test_no_change_of_fields_makes_a_history_valid_without_naming_the_field(chec
     assert checked(original, model=model)[0] == "invalid"
 
     rng = random.Random(number)
-    for _ in range(150):
+    for _ in range(sized(60, 150)):
         records = [dict(record) for record in original]
         field = mutate(records, rng)
         verdict, messages = checked(records, rng.choice([json.dumps, edn]), model=rng.choice([model, ""]))

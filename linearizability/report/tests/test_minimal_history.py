@@ -22,11 +22,12 @@ from linearizability.report.minimal_history import (
 from linearizability.report.page import render
 from linearizability.report.tests.fixtures import STALE_LOG, done, history, lost
 from linearizability.tests.histories import SUBJECTS, draw
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.histories.concurrent_clients import Shape
 from telegraft.harness.bench.histories.objects import log_history
 from telegraft.harness.bench.histories.violations import MODELS, with_violation
 
-HISTORIES = 150
+HISTORIES = sized(80, 150)
 """Random ones per model; about half are invalid."""
 
 

@@ -7,9 +7,16 @@ from linearizability import Model, Verdict, check
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import all_partitions_explainable
 from linearizability.tests.histories import SUBJECTS, draw
+from telegraft.dev.sizes import sized
 
-PARTS = 10
-"""Tests among which they are divided, so that shares of the slow tier take alike."""
+MANY_HISTORIES = 110_000
+"""The histories of one model at the full size."""
+
+
+def seed_ranges(small: int) -> list[range]:
+    """Return the seeds of each case of a test. The full size has ten cases, so that its shares take alike."""
+    step = MANY_HISTORIES // 10
+    return sized([range(small)], [range(first, first + step) for first in range(0, MANY_HISTORIES, step)])
 
 
 def compare_with_brute_force(name: str, seeds: range) -> None:

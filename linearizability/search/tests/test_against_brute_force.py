@@ -1,34 +1,20 @@
 """Compares both engines and the fast checks with brute force on thousands of small histories."""
 
-import os
-
 import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.tests.comparison import PARTS, compare_with_brute_force
+from linearizability.search.tests.comparison import compare_with_brute_force, seed_ranges
 from linearizability.tests.histories import SUBJECTS
 from linearizability.tests.support import long_except
 from linearizability.values import MISMATCH
 
-HISTORIES_PER_MODEL = 300
 
-MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
-"""Histories per model in the slow tier."""
-
-
+@pytest.mark.parametrize("seeds", seed_ranges(200), ids=str)
 @pytest.mark.parametrize("name", long_except("cas-register", SUBJECTS))
-def test_engines_match_brute_force_on_random_histories(name: str) -> None:
-    compare_with_brute_force(name, range(HISTORIES_PER_MODEL))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("part", range(PARTS))
-@pytest.mark.parametrize("name", SUBJECTS)
-def test_engines_match_brute_force_on_more_histories(name: str, part: int) -> None:
-    first = HISTORIES_PER_MODEL + part * MORE_HISTORIES // PARTS
-    compare_with_brute_force(name, range(first, first + MORE_HISTORIES // PARTS))
+def test_engines_match_brute_force_on_random_histories(name: str, seeds: range) -> None:
+    compare_with_brute_force(name, seeds)
 
 
 @pytest.mark.parametrize("engine", ENGINES)

@@ -18,6 +18,7 @@ from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.witness import replay_error
 from linearizability.tests.register_transactions import misread, simulate
+from telegraft.dev.sizes import sized
 
 MODEL = MultiRegister()
 
@@ -46,18 +47,10 @@ def finished(engine: type[Search], operations: Iterable[Operation]) -> Search:
     return search
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [
-        range(60),
-        pytest.param(range(60, 600), marks=pytest.mark.long),
-        pytest.param(range(600, 2_500), marks=pytest.mark.nightly),
-        pytest.param(range(2_500, 30_000), marks=pytest.mark.slow),
-    ],
-    ids=len,
-)
-def test_same_verdict_and_offending_return_as_the_plain_search(seeds: range, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.long
+def test_same_verdict_and_offending_return_as_the_plain_search(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guided_search.GuidedSearch, "_is_slow", True)
+    seeds = range(sized(400, 30_000))
     seen: Counter[Verdict] = Counter()
     for seed in seeds:
         for operations in MODEL.partition(small_history(seed)).values():

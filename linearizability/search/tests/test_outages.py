@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from linearizability import Operation, Outcome, check
@@ -12,6 +12,7 @@ from linearizability.search import dives, just_in_time, outages
 from linearizability.search.tests.comparison import compare_with_brute_force
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.histories.concurrent_clients import Shape
 from telegraft.harness.bench.histories.outages import EFFECTS, MODELS, Counter, List, with_outage
 from telegraft.harness.bench.histories.own_models import Stream, StreamWithHooks
@@ -128,6 +129,7 @@ def test_a_call_that_a_dive_has_applied_is_used_up():
     assert script.verdict(20_000) == "invalid"
 
 
+@pytest.mark.long
 def test_a_model_may_raise_in_a_state_that_only_a_dive_reaches():
     class Bounded(Stream):
         def step(self, state, input, output):
@@ -178,8 +180,9 @@ def test_outages_agree_with_the_brute_force(model, proposals):
     assert proposals
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_outages_agree_with_the_brute_force_for_any_seed(proposals):
+    @settings(max_examples=sized(5, 100) if settings().derandomize else 100)
     @given(st.integers(0, 2**48))
     def agrees(seed):
         for model in (*MODELS.values(), StreamWithHooks):
@@ -189,8 +192,8 @@ def test_outages_agree_with_the_brute_force_for_any_seed(proposals):
     assert proposals
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_built_in_models_agree_with_the_brute_force(proposals):
     for name in SUBJECTS:
-        compare_with_brute_force(name, range(300))
+        compare_with_brute_force(name, range(sized(40, 300)))
     assert proposals

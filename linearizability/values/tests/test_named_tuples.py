@@ -19,6 +19,7 @@ from linearizability.tests.brute_force import explainable
 from linearizability.tests.support import no_tick, sequence
 from linearizability.values import equal, named_tuples
 from linearizability.values.named_tuples import exact, same_classes
+from telegraft.dev.sizes import sized
 
 
 class Free(NamedTuple):
@@ -115,11 +116,11 @@ def draw(rng):
     return operations
 
 
-@pytest.mark.parametrize("count", [20, pytest.param(300, marks=pytest.mark.nightly)])
+@pytest.mark.long
 @pytest.mark.parametrize("shape", SHAPES)
-def test_verdicts_are_those_of_a_brute_force_without_named_tuples(shape, count):
+def test_verdicts_are_those_of_a_brute_force_without_named_tuples(shape):
     seen = Counter()
-    for seed in range(count):
+    for seed in range(sized(20, 300)):
         operations = draw(Random(f"{shape} {seed}"))
         is_valid = explainable(PlainLock(), operations)
         seen[is_valid] += 1
@@ -234,6 +235,7 @@ class HashableNode(Node):
         return 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [Node, HashableNode])
 @pytest.mark.parametrize("shape", ["cyclic", "deep", "shared"])
 def test_a_value_may_be_any_graph(kind, shape):

@@ -3,7 +3,7 @@
 from random import Random
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from linearizability import Verdict, check
@@ -19,6 +19,7 @@ from linearizability.version_monitor.tests.journals import (
     correct_history,
     with_changed_reply,
 )
+from telegraft.dev.sizes import sized
 
 
 class StuckSearch:
@@ -84,7 +85,8 @@ def test_an_easy_history_stays_valid_and_warns_of_wrong_hooks(mistake):
     assert "_version of model" in result.warnings[0]
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@settings(max_examples=sized(5, 100) if settings().derandomize else 100)
 @given(st.integers(0, 2**48))
 def test_right_and_wrong_hooks_with_any_seed(seed):
     for offset, mistake in enumerate(WRONG):

@@ -90,7 +90,7 @@ class MutableStream(StreamWithVersions):
     state_version = StreamWithVersions.state_version
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @each_violation
 @pytest.mark.parametrize(
     ("model", "engine"),
@@ -105,7 +105,7 @@ def test_other_engines_and_wrappers_use_versions(model, engine, inject):
     assert_refuted(check(model, operations, engine=engine, max_configurations=LIMIT), read)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @each_violation
 def test_the_earliest_violation_of_several_keys_is_reported(inject):
     early, read = inject(lossy(Stream()))
@@ -119,7 +119,7 @@ def test_the_earliest_violation_of_several_keys_is_reported(inject):
     assert result.reason.startswith("in key 'early'")
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @each_violation
 def test_a_follower_stops_at_the_violation(inject, tmp_path):
     operations, _ = inject(lossy(Stream()))
@@ -127,7 +127,7 @@ def test_a_follower_stops_at_the_violation(inject, tmp_path):
     assert recording.followed(StreamWithVersions()) == ("invalid", StopReason.VIOLATION)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @each_violation
 def test_every_form_names_the_promise(inject):
     model = StreamWithVersions()
@@ -138,7 +138,7 @@ def test_every_form_names_the_promise(inject):
     assert PROMISED in render(*checked)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @each_violation
 def test_a_page_takes_a_bounded_number_of_steps(inject):
     class Counted(StreamWithVersions):
@@ -193,7 +193,7 @@ def test_a_lost_delete_that_needs_unknown_contents_refutes_nothing():
     assert "state_version could not be tested" in hooks.doubt
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 async def test_the_checker_of_a_fault_run_uses_versions(tmp_path):
     path = tmp_path / "history.jsonl"
     path.write_text("".join(lines_of(with_stale_read(lossy(Stream()))[0])))
@@ -298,7 +298,7 @@ class Counting(Journal):
         return super().outcomes(*arguments)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_sweep_ends_at_the_deadline():
     model = Counting(DIGESTS)
     result = check(model, with_outage(), deadline_s=100_000, clock=lambda: model.steps)
@@ -306,7 +306,7 @@ def test_the_sweep_ends_at_the_deadline():
     assert model.steps < 101_000
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_work_for_a_rollback_grows_linearly():
     def steps(rounds):
         model = Counting(DIGESTS)
@@ -406,6 +406,7 @@ def test_the_copy_of_a_state_shares_what_the_state_shares():
     assert after.value == {"plain": [1], "again": [[1]], "in a tuple": ([1],)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("base", "methods", "advised", "not_advised"),
     [

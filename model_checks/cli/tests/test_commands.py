@@ -342,7 +342,7 @@ def test_explore_requires_a_profile_or_a_path(arguments: list[str]) -> None:
     assert "give either --profile NAME or --path FILE" in refused.stderr
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_explore_prints_its_url_and_exits_on_a_signal(election: File, number: signal.Signals) -> None:
     code = "from telegraft.model_checks.cli import model_app; model_app(prog_name='telegraft model')"

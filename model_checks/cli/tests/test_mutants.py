@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner, Result
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.mutants import check_mutant
 from telegraft.model_checks.cli.tests.page_command import command_of
@@ -15,31 +16,10 @@ from telegraft.model_checks.profiles import PROFILES
 from telegraft.spec import raft
 from telegraft.spec.language import Sometimes, SometimesStep
 
-SLOW = {
-    "a shorter log is as good",
-    "follower commits before it compares the logs",
-    "reads without an entry of its term",
-    "reads without asking a quorum",
-    "a lease as long as the election timeout",
-    "votes against a lease",
-    "a snapshot keeps what does not follow from it",
-    "a snapshot drops what follows from it",
-    "a restarted server has not heard from a leader",
-    "commits entries of older terms by counting",
-    "a lease survives handing over",
-    "entries are taken wherever they follow anything",
-}
-"""These take longest. The command that tells the trace of older terms is also tested with its page."""
 
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(
-    "bug",
-    [
-        pytest.param(each, id=each.name, marks=[pytest.mark.slow] if each.name in SLOW else [])
-        for each in SPECIFICATION_BUGS
-    ],
-)
+@pytest.mark.long
+@sampled("votes twice in a term", "a follower takes requests", "the joint configuration is never left")
+@pytest.mark.parametrize("bug", SPECIFICATION_BUGS, ids=lambda bug: bug.name)
 def test_an_injected_bug_breaks_its_property(bug):
     result = check_mutant(bug)
     assert result.violated == bug.violates

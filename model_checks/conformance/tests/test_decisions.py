@@ -419,7 +419,6 @@ EQUIVALENT = {
 """The changes that leave every result as it is."""
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("mutant", list(detector_mutants()), ids=lambda mutant: mutant.name)
 def test_changed_condition_of_a_detector_fails_unless_it_is_equivalent(mutant, monkeypatch):
     monkeypatch.setattr(mutant.function, "__code__", mutant.code())

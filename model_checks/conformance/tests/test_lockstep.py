@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 import pytest
 
 from telegraft.dev.seed_search import first_found, seeds_from
+from telegraft.dev.sizes import sampled, sized
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.observation import hidden_state, observed
 from telegraft.impl.raft.tests.cluster_machine import ClusterMachine
@@ -56,7 +57,7 @@ def missing(found: Counter[str], *besides: set[str]) -> set[str]:
 # --- the core is refined ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_campaigns_refine_the_specification() -> None:
     found = taken("membership", 3, [1])
     for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3, 3, 3, 3), strict=True):
@@ -177,11 +178,12 @@ def test_a_learner_removed_with_a_voter_is_notified() -> None:
         assert [entry.value for entry in log[-2:]] == [Configuration((1, 2), (1, 2, 3)), Configuration((1, 2))], node
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@sampled("1-faults", "4-membership")
 @pytest.mark.parametrize("kind", LOCKSTEP_CAMPAIGNS)
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 7])
 def test_more_campaigns_refine_the_specification(kind: str, nodes: int) -> None:
-    found = taken(kind, nodes, range(100, 140))
+    found = taken(kind, nodes, range(100, sized(101, 140)))
     assert found["ClientRequest"] > 0
 
 
@@ -203,18 +205,12 @@ def machine(**attributes: Any) -> type[LockstepMachine]:
     return type("Machine", (LockstepMachine,), {"seen": Counter(), "taken": Counter(), **attributes})
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_random_schedules_refine_the_specification() -> None:
     cluster = machine()
-    run_machine(cluster, examples=8, steps=40)
-    assert {"Timeout", "Receive", "Fsync", "AppendEntries", "ClientRequest", "Restart"} <= set(cluster.taken)
-
-
-@pytest.mark.slow
-def test_longer_random_schedules_refine_the_specification() -> None:
-    cluster = machine()
-    run_machine(cluster, examples=600, steps=80)
-    assert missing(cluster.taken, CRASH_BEFORE_REPORT) == set()
+    run_machine(cluster, examples=sized(8, 600), steps=sized(40, 80))
+    common = {"Timeout", "Receive", "Fsync", "AppendEntries", "ClientRequest", "Restart"}
+    assert sized(common, set(RULES) - CLOCKS - CRASH_BEFORE_REPORT) <= set(cluster.taken)
 
 
 # --- injected bugs ---------------------------------------------------------------------------------------------------

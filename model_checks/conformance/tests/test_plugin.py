@@ -12,6 +12,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat import commands as impl
 from telegraft.impl.chat.rules import plugin as plugin_rules
 from telegraft.impl.chat.snowflake import TIME_SHIFT
@@ -77,7 +78,7 @@ steps = st.lists(
     max_size=20,
 )
 QUICK = settings(
-    max_examples=25, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
+    max_examples=sized(12, 25), derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 
 

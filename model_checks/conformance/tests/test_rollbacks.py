@@ -213,10 +213,10 @@ def log_of_walk(seed):
         queries.append(asked)
         return query(machine, asked)
 
-    with pytest.MonkeyPatch.context() as patch, BranchCoverage([]) as coverage:
+    with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ChatStateMachine, "apply", record_entries)
         patch.setattr(ChatStateMachine, "query", record_query)
-        with closing(Driver(coverage, Counter())) as driver:
+        with closing(Driver(BranchCoverage([]), Counter())) as driver:
             walk(driver, seed)
     return log, replies, queries
 

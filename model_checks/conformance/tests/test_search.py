@@ -7,6 +7,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat import search_index as search
 from telegraft.impl.chat.search_index import SearchIndex, SearchQuery
 from telegraft.impl.chat.state_machine import ChatStateMachine
@@ -40,7 +41,7 @@ steps = st.lists(
     max_size=40,
 )
 QUICK = settings(
-    max_examples=30, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
+    max_examples=sized(15, 30), derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 
 
@@ -151,7 +152,7 @@ def test_the_index_finds_what_a_plain_search_finds():
                 both.end()
 
     agrees()
-    assert found > 50
+    assert found > sized(25, 50)
 
 
 @settings(max_examples=150, derandomize=True, database=None)

@@ -9,6 +9,7 @@ import trio
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat.commands import CatchUp, Cursor, QueryInSession
 from telegraft.impl.chat.rules import accounts as account_rules
 from telegraft.impl.chat.state_machine import ChatStateMachine
@@ -238,7 +239,7 @@ async def catch_up_while_busy(seed):
 
 @pytest.mark.long
 async def test_a_catch_up_in_steps_gives_the_result_of_one_state():
-    for seed in range(40):
+    for seed in range(sized(20, 40)):
         await catch_up_while_busy(seed)
 
 

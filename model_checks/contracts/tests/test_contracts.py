@@ -1,7 +1,6 @@
 """Verdicts of contracts: faulty specimens, a few quick built-in contracts, and the command."""
 
 import json
-import os
 import random
 import subprocess
 import sys
@@ -12,6 +11,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.storage import codec
 from telegraft.model_checks.cli import conformance as cli
 from telegraft.model_checks.cli import model_app
@@ -90,7 +90,7 @@ def test_a_spurious_counterexample_is_not_reported() -> None:
     assert finding.verdict == "unknown"
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "reason"),
     [
@@ -108,13 +108,14 @@ def test_an_unexplored_contract_is_unknown(name: str, reason: str) -> None:
     assert Finding(specimen(name), reported, (("bug", Exploration("refuted")),)).verdict == "unknown"
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_budget_that_no_path_ends_within_leaves_it_unknown() -> None:
-    reported = explore_in_worker(specimen("endless"), 1.0)
+    reported = explore_in_worker(specimen("endless"), sized(0.3, 1.0))
     assert (reported.outcome, reported.paths) == ("unknown", 0)
     assert "budget" in reported.reason
 
 
+@pytest.mark.long
 def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
     def nowhere() -> bool:
         return True
@@ -165,14 +166,14 @@ def test_a_contract_without_bugs_proves_nothing() -> None:
     assert found("without_bugs").verdict == "unknown"
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_bug_that_does_not_fit_is_reported() -> None:
     finding = found("outdated")
     assert finding.verdict == "unknown"
     assert "has no attribute 'twice'" in finding.bugs[0][1].reason
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
     finding = found("half_seen")
     harmless = dict(finding.bugs)["harmless"]
@@ -180,22 +181,14 @@ def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
     assert "even without the bug" in harmless.reason
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_same_exploration_finds_the_same_numbers() -> None:
     contract = find_contract("up_to_date")
-    bug = contract.bugs[0].name
-    one, two = (explore_in_worker(contract, 20.0, bug)._replace(seconds=0) for _ in range(2))
-    assert one == two
+    bug, first = next(check_contracts([contract])).bugs[0]
+    assert explore_in_worker(contract, 20.0, bug)._replace(seconds=0) == first._replace(seconds=0)
 
 
 # --- the catalogue ---------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.slow
-def test_all_contracts_are_confirmed_and_all_injected_bugs_refuted() -> None:
-    findings = list(check_contracts(CONTRACTS, jobs=os.cpu_count() or 1))
-    assert {finding.contract.name: finding.verdict for finding in findings} == {one.name: "valid" for one in CONTRACTS}
-    assert {finding.explored.outcome for finding in findings} == {"confirmed"}
 
 
 def test_contracts_have_unique_names_and_injected_bugs() -> None:
@@ -206,7 +199,7 @@ def test_contracts_have_unique_names_and_injected_bugs() -> None:
         assert "post: _" in (contract.predicate.__doc__ or "")
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @pytest.mark.parametrize("contract", CONTRACTS, ids=lambda contract: contract.name)
 def test_random_numbers_refute_the_injected_bug_and_nothing_else(contract):
     """Symbolic execution could be wrong in both directions."""
@@ -258,9 +251,9 @@ def invoke(*arguments: str) -> Any:
     return CliRunner().invoke(model_app, ["contracts", *arguments])
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_command_prints_one_object() -> None:
-    result = invoke("--target", "id_taken_apart", "--json", "--jobs", "1")
+    result = invoke("--target", "up_to_date", "--json", "--jobs", "1")
     assert result.exit_code == 0
     reported = json.loads(result.stdout)
     assert reported["verdict"] == "valid"
@@ -271,7 +264,7 @@ def test_the_command_prints_one_object() -> None:
     assert "1 of 1 contracts confirmed" in result.stderr
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_command_prints_a_table() -> None:
     result = invoke("--target", "up_to_date")
     assert result.exit_code == 0

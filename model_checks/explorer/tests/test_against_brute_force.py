@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
@@ -136,7 +136,7 @@ def test_strongly_fair_step_out_of_the_bounds_leaves_the_property_undecided(capa
 
 @pytest.mark.parametrize("search", ["breadth-first", "depth-first", "bounded memory"])
 def test_reached_states_match_brute_force(search: str) -> None:
-    @settings(max_examples=150, deadline=None, derandomize=True)
+    @settings(max_examples=sized(80, 150), deadline=None, derandomize=True)
     @given(graphs, st.integers(0, STATES - 1))
     def check(edges: Edges, wrong: int) -> None:
         levels = [{0}]

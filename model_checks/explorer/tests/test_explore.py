@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.result import Result, Verdict
@@ -46,6 +47,8 @@ RAFT_TLA = {
 }
 """What TLC 2.15 finds in raft.tla without history variables (with one worker, whose depth is exact)."""
 
+MANAGERS = sized((5,), (5, 7))
+
 
 @pytest.mark.long
 def test_two_phase_commit_has_the_known_state_counts():
@@ -53,14 +56,17 @@ def test_two_phase_commit_has_the_known_state_counts():
         result = explore(two_phase, two_phase.Constants(3), grouped=grouped)
         assert (*shape(result), result.verdict) == (288, 1146, 11, Verdict.VALID)
         assert result.exhaustive
-    assert shape(explore(two_phase, two_phase.Constants(5))) == TWO_PHASE[5][:3]
+    for managers in MANAGERS:
+        result = explore(two_phase, two_phase.Constants(managers))
+        assert (*shape(result), result.verdict) == (*TWO_PHASE[managers][:3], Verdict.VALID)
 
 
 @pytest.mark.long
 def test_symmetry_gives_the_known_state_counts():
     for grouped in (True, False):
         assert explore(two_phase, two_phase.Constants(3), symmetry=True, grouped=grouped).distinct == 80
-    assert explore(two_phase, two_phase.Constants(5), symmetry=True).distinct == 314
+    for managers in MANAGERS:
+        assert explore(two_phase, two_phase.Constants(managers), symmetry=True).distinct == TWO_PHASE[managers][3]
     assert explore(raft_tla, SMALL, symmetry=True).distinct == 6763
 
 
@@ -73,10 +79,7 @@ def test_symmetry_counts_each_shape_of_a_mapping_once():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "bounds",
-    [pytest.param(bounds, marks=[pytest.mark.slow] * (found[0] > 15_000)) for bounds, found in RAFT_TLA.items()],
-)
+@pytest.mark.parametrize("bounds", [bounds for bounds, found in RAFT_TLA.items() if found[0] < sized(15_000, 20_000)])
 def test_raft_tla_has_the_known_state_counts(bounds):
     distinct, generated, orbits, generated_orbits, depth = RAFT_TLA[bounds]
     constants = raft_tla.Constants(*bounds)
@@ -270,10 +273,12 @@ def test_a_full_table_ends_the_search():
     assert "memory" in result.stopped
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_fingerprints_distinguish_states():
-    for symmetry, distinct in ((False, 13479), (True, 6763)):
-        result = explore(raft_tla, SMALL, symmetry=symmetry, limits=Limits(memory_bytes=1 << 20))
+    bounds = sized((2, 1, 2, 2, 1), (2, 1, 2, 1, 2))
+    states, _, orbits, _, _ = RAFT_TLA[bounds]
+    for symmetry, distinct in ((False, states), (True, orbits)):
+        result = explore(raft_tla, raft_tla.Constants(*bounds), symmetry=symmetry, limits=Limits(memory_bytes=1 << 20))
         assert shape(result)[0] == distinct
         assert 0.0 < result.collision_probability < 1e-9
     result = explore(two_phase, two_phase.Constants(4), grouped=False, limits=Limits(memory_bytes=1 << 20))

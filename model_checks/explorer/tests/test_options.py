@@ -190,7 +190,7 @@ for how in ({}, {"grouped": False}, {"symmetry": True}, {"search": "depth-first"
 """
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_same_bytes_in_any_process() -> None:
     def output(hash_seed: str) -> bytes:
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

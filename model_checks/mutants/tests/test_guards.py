@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.guards import MODULES, edits, guard_removals
@@ -50,7 +51,8 @@ def test_figure_8_loses_an_entry_only_while_the_own_term_rule_is_removed():
     assert explore(raft, model).verdict == "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@sampled("timeout: require role != LEADER", "configuration_of: never index", "term_at: always index")
 @pytest.mark.parametrize(("guard", "profile", "outcome"), CAUGHT)
 def test_default_profile_fails_without_the_guard(guard, profile, outcome):
     with injected(REMOVALS[guard]):

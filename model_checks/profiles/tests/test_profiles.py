@@ -2,10 +2,11 @@
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks import profiles
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.result import Verdict
-from telegraft.model_checks.profiles import PROFILES, Profile
+from telegraft.model_checks.profiles import PROFILES
 from telegraft.model_checks.profiles.directed import DIRECTED
 from telegraft.spec import raft
 from telegraft.spec.raft.constants import Constants, Features
@@ -13,15 +14,6 @@ from telegraft.spec.raft.state import State
 
 pytestmark = pytest.mark.long
 
-
-QUICK = (
-    "lease-reads",
-    "lease-transfer",
-    "unsynced-snapshot",
-    "liveness-repair",
-    "liveness-membership",
-)
-"""A few seconds each; the others take longer."""
 
 IDLE = {
     "raft-tla": ("DropStaleResponse",),  # an answer of an older term: this small, there is none
@@ -31,7 +23,10 @@ IDLE = {
 """What a model has and never comes to."""
 
 
-def check(profile: Profile) -> None:
+@sampled("liveness-membership", "lease-reads")
+@pytest.mark.parametrize("name", PROFILES)
+def test_a_model_holds(name: str) -> None:
+    profile = PROFILES[name]
     result = explore(profile.specification, profile.ci)
     assert result.verdict == Verdict.VALID, result.reason
     assert result.exhaustive
@@ -42,18 +37,6 @@ def check(profile: Profile) -> None:
     assert not result.deadlocks
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("name", QUICK)
-def test_a_small_model_holds(name: str) -> None:
-    check(PROFILES[name])
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in PROFILES if name not in QUICK])
-def test_a_larger_model_holds(name: str) -> None:
-    check(PROFILES[name])
-
-
 ORBITS = {
     "messages that wait for the disk": profiles.CRASH._replace(standing=(), max_log=0),
     "two classes of servers": Constants(servers=4, standing=(1, 2), max_term=2, max_log=0, max_messages=3),
@@ -61,13 +44,8 @@ ORBITS = {
 }
 
 
-@pytest.mark.parametrize(
-    "constants",
-    [
-        pytest.param(constants, id=name, marks=[pytest.mark.slow] if constants.features.fsync else [])
-        for name, constants in ORBITS.items()
-    ],
-)
+@sampled("two classes of servers", "one special server")
+@pytest.mark.parametrize("constants", ORBITS.values(), ids=ORBITS)
 def test_symmetry_counts_orbits(constants: Constants) -> None:
     """Against all renamings of all states."""
     states = dict.fromkeys(raft.initial(constants))

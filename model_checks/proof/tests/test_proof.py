@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import z3
 
+from telegraft.dev.sizes import sampled, sized
 from telegraft.model_checks.proof import prover, solver
 from telegraft.model_checks.proof.counterexample import find_counterexample
 from telegraft.model_checks.proof.obligations import all_obligations, consequence
@@ -22,26 +23,34 @@ def obligations():
     return all_obligations()
 
 
-@pytest.mark.nightly
-def test_removing_any_guard_gives_a_short_counterexample(obligations, monkeypatch):
-    scope = Scope(3)
-    refuted = []
-    for action in actions.ACTIONS:
-        own = [each for each in obligations if each.step and each.step.action is action]
-        for guard, _ in own[0].step.after.guards:
-            monkeypatch.setattr(
-                actions, "require", lambda holds, name, gone=guard: require(holds or name == gone, name)
-            )
+@pytest.fixture(scope="module")
+def scope():
+    return Scope(3)
+
+
+def obligations_of(action, obligations):
+    return [each for each in obligations if each.step and each.step.action is action]
+
+
+@pytest.mark.long
+def test_every_guard_is_translated(obligations):
+    assert sum(len(obligations_of(action, obligations)[0].step.after.guards) for action in actions.ACTIONS) == 33
+
+
+@pytest.mark.long
+@sampled("advance_term")
+@pytest.mark.parametrize("action", actions.ACTIONS)
+def test_removing_any_guard_gives_a_short_counterexample(action, obligations, scope, monkeypatch):
+    own = obligations_of(action, obligations)
+    for guard, _ in own[0].step.after.guards:
+        with monkeypatch.context() as patch:
+            patch.setattr(actions, "require", lambda holds, name, gone=guard: require(holds or name == gone, name))
             weakened = (replace(each, assumptions={**each.assumptions, guard: z3.BoolVal(True)}) for each in own)
             failing = (each for each in weakened if fails_within(scope, each))
             counterexample = next(filter(None, map(find_counterexample, failing)), None)
             assert counterexample is not None, guard
             assert len(list(counterexample.lines())) <= 24
-
-            monkeypatch.undo()
-            assert not counterexample.is_confirmed()
-            refuted.append(guard)
-    assert len(refuted) == 33
+        assert not counterexample.is_confirmed()
 
 
 def fails_within(scope, obligation):
@@ -49,9 +58,9 @@ def fails_within(scope, obligation):
     return solver.solve([scope.definition, *formulas]).model is not None
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_hypotheses_and_premises_are_satisfiable(obligations):
-    for obligation in obligations:
+    for obligation in obligations[:: sized(40, 1)]:
         is_initial = obligation.name.startswith("initially")  # then nothing has happened, so most premises are false
         premise = [obligation.goal.arg(0)] if z3.is_implies(obligation.goal) and not is_initial else []
         assert find_example([*obligation.hypotheses, *premise]) is not None, obligation.name

@@ -7,6 +7,7 @@ from itertools import islice
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.spec import raft
 from telegraft.spec.language import Disabled
 from telegraft.spec.raft import state as values
@@ -46,7 +47,8 @@ def test_messages_of_two_kinds_are_never_equal() -> None:
     assert "mtype" not in repr(vote)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@sampled("losses")
 @pytest.mark.parametrize("constants", [SMALL, FSYNC], ids=["losses", "fsync"])
 def test_every_action_that_is_offered_is_enabled_and_every_state_is_its_parts(constants: Constants) -> None:
     states = reachable(constants)

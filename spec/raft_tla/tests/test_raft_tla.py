@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.result import Verdict
 from telegraft.spec import raft_tla
@@ -64,9 +65,9 @@ def test_parts_make_the_state(states: Behavior) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("every", [4, pytest.param(1, marks=pytest.mark.slow)])
-def test_normal_is_a_bisimulation(states: Behavior, every: int) -> None:
+def test_normal_is_a_bisimulation(states: Behavior) -> None:
     """A state and its normal form enable the same actions, which lead to states of the same normal form."""
+    every = sized(4, 1)
     changed, normal = 0, functools.cache(state_space_reduction.normal)
     for state, ours in islice(states.items(), 0, None, every):
         if normal(state) == state:

@@ -15,11 +15,12 @@ from linearizability.saved_runs.evident_model import COUNTERS, SETS, plausible_m
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.support import no_tick, sequence
+from telegraft.dev.sizes import sized
 
 READ = ("read", None)
 NULL = (READ, None)
 
-COUNTS = [100, pytest.param(2_000, marks=pytest.mark.nightly)]
+SEEDS = range(sized(100, 2_000))
 
 
 def adds(*amounts):
@@ -56,10 +57,9 @@ def draw(seed):
     return operations, initial
 
 
-@pytest.mark.parametrize("count", COUNTS)
-def test_the_counter_agrees_with_a_brute_force(count, tmp_path):
+def test_the_counter_agrees_with_a_brute_force(tmp_path):
     seen = set()
-    for seed in range(count):
+    for seed in SEEDS:
         operations, initial = draw(seed)
         is_valid = explainable(Reference(initial), operations)
         seen.add(is_valid)
@@ -84,10 +84,9 @@ def is_fresh(read, operations, initial):
     return read.output - sum(required) - (initial or 0) in sums
 
 
-@pytest.mark.parametrize("count", COUNTS)
 @pytest.mark.parametrize("name", ["counter-bounds", "eventual-counter"])
-def test_fresh_reads_agree_with_a_brute_force(name, count):
-    for seed in range(count):
+def test_fresh_reads_agree_with_a_brute_force(name):
+    for seed in SEEDS:
         operations, initial = draw(seed)
         reads = [op for op in operations if op.input == READ and op.outcome is Outcome.OK]
         result = check(find(name), [replace(op, is_final=op in reads) for op in operations], initial=initial)

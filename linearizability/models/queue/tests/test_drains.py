@@ -14,10 +14,11 @@ from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.models.queue import Queue
 from linearizability.report import page
+from telegraft.dev.sizes import sized
 
 MODELS = ("queue", "unordered-queue", "priority-queue", "bounded-queue", "stack")
 
-HISTORIES = 200
+HISTORIES = sized(100, 200)
 
 
 def call(index, start, end, f, value=None, output=None):

@@ -1,6 +1,5 @@
 """Tests the fast path for a set element that is added and removed at most once."""
 
-import os
 import random
 from collections import Counter
 
@@ -9,14 +8,12 @@ import pytest
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.models.set import element_fast_path
+from linearizability.search.tests.comparison import MANY_HISTORIES
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import forgotten
 from linearizability.tests.support import sequence
-
-HISTORIES = 3_000
-
-MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
+from telegraft.dev.sizes import sized
 
 
 def random_history(rng):
@@ -54,12 +51,7 @@ def compare(seeds):
 
 @pytest.mark.long
 def test_verdict_matches_brute_force():
-    compare(range(HISTORIES))
-
-
-@pytest.mark.slow
-def test_verdict_matches_brute_force_on_more_histories():
-    compare(range(HISTORIES, HISTORIES + MORE_HISTORIES))
+    compare(range(sized(3_000, MANY_HISTORIES)))
 
 
 ADD, REMOVE, CONTAINS = ("add", 1), ("remove", 1), ("contains", 1)

@@ -12,6 +12,7 @@ from linearizability.models.transactions.dependency_graph import cycles, version
 from linearizability.models.transactions.levels import FORBIDDEN_FROM, LEVELS, LOST_WRITE, SUFFIXES, weakest_form
 from linearizability.models.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
 from linearizability.models.transactions.tests.stores import as_registers, small_history, snapshot_history
+from telegraft.dev.sizes import sized
 
 NAMES = [form + base for form in FORMS for base in BASES]
 KINDS = {"list-append": lambda history: history, "multi-register": as_registers}
@@ -84,40 +85,34 @@ def assert_is_serial(model, order, history, form) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
-def test_a_sample_of_histories_matches_brute_force(name: str) -> None:
-    seen = compare(name, map(small_history, range(600)))
+@pytest.mark.parametrize("part", range(sized(1, 10)))
+def test_histories_match_brute_force(name: str, part: int) -> None:
+    def seeds(count: int) -> range:
+        return range(count * part, count * (part + 1))
+
+    seen = compare(name, map(small_history, seeds(sized(300, 9_000))))
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
+
+    searched = compare(name, map(snapshot_history, seeds(sized(50, 1_000))))
+    assert searched["by search"] > 0
+    seen += searched
+
     unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[weakest_form(anomaly).name]}
     unseen.remove(LOST_WRITE)  # these histories mark no read as final; see test_final_reads
-    assert unseen <= {"G-nonadjacent", *(() if name == "list-append" else ("G0", *ONLY_LISTS))}
+    impossible = set() if name == "list-append" else ONLY_LISTS
+    rare = {"G-nonadjacent"} if name == "list-append" else {"G-nonadjacent", "G0"}
+    assert unseen - impossible <= sized(rare, set())
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
-def test_histories_that_need_the_search_match_brute_force(name: str) -> None:
-    assert compare(name, map(snapshot_history, range(100)))["by search"] > 0
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize("name", KINDS)
 def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())
-    assert compare(name, map(small_history, range(600, 750)))["G2-item"] > 0
+    assert compare(name, map(small_history, range(600, sized(640, 750))))["G2-item"] > 0
 
 
 @pytest.mark.long
 def test_verdicts_do_not_depend_on_when_the_search_drops_its_assumptions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(version_order, "PATIENCE", 1)
     assert compare("multi-register", map(snapshot_history, range(100, 160)))["by search"] > 0
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", KINDS)
-@pytest.mark.parametrize("tenth", range(10))
-def test_100_000_histories_agree(name: str, tenth: int) -> None:
-    seen = compare(name, map(small_history, range(9_000 * tenth, 9_000 * (tenth + 1))))
-    seen += compare(name, map(snapshot_history, range(1_000 * tenth, 1_000 * (tenth + 1))))
-    print(*sorted(seen.items()), sep="\n")
-    possible = [anomaly for anomaly in FORBIDDEN_FROM if name == "list-append" or anomaly not in ONLY_LISTS]
-    assert all(seen[weakest_form(anomaly).name] for anomaly in possible)

@@ -20,6 +20,7 @@ from linearizability.models.transactions.tests.notation import checked, checked_
 from linearizability.models.transactions.tests.stores import as_registers, run_store, small_history, snapshot_history
 from linearizability.tests.register_transactions import misread, simulate
 from linearizability.verdict import AnomalyExample, Case, Dependency
+from telegraft.dev.sizes import sized
 
 RU, RC, MAV, RA, SI, SER = BASES
 
@@ -270,7 +271,7 @@ def verify(name: str, seeds: range) -> Counter[str]:
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
 def test_explanations_of_seeded_histories_can_be_verified_from_what_they_show(name: str) -> None:
-    assert all(verify(name, range(150)).values())
+    assert all(verify(name, range(sized(150, 1_500))).values())
 
 
 @pytest.mark.long
@@ -283,9 +284,3 @@ def test_arguments_about_one_wrong_read_among_blind_writes_can_be_verified() -> 
             assert_is_verifiable(example, False, level)
             most_cases = max(most_cases, len(example.cases))
     assert most_cases > 2
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", KINDS)
-def test_explanations_of_many_more_histories_can_be_verified(name: str) -> None:
-    assert all(verify(name, range(150, 1_500)).values())

@@ -15,6 +15,7 @@ from linearizability.models.transactions.tests.notation import checked_registers
 from linearizability.models.transactions.tests.notation import concurrent, history
 from linearizability.models.transactions.tests.stores import as_registers, run_store, transaction
 from linearizability.tests.register_transactions import misread, simulate
+from telegraft.dev.sizes import sized
 
 RU, RC, MAV, RA, SI, SER = BASES
 
@@ -216,9 +217,5 @@ def compare_with_linearizability(seeds: range) -> int:
 
 @pytest.mark.long
 def test_strict_serializability_agrees_with_the_linearizability_search() -> None:
-    assert 20 < compare_with_linearizability(range(80)) < 75
-
-
-@pytest.mark.slow
-def test_5_000_histories_agree_with_the_linearizability_search() -> None:
-    assert 1_000 < compare_with_linearizability(range(5_000)) < 4_800
+    count = sized(50, 5_000)
+    assert count / 4 < compare_with_linearizability(range(count)) < sized(0.93, 0.96) * count

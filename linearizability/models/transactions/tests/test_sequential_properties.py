@@ -15,6 +15,7 @@ import pytest
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
+from telegraft.dev.sizes import sized
 
 LONG = "x" * (2**16 + 1)
 MANY = range(150)
@@ -202,7 +203,10 @@ class Disguise:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("draw_calls", "part"), [*((lagging_calls, part) for part in range(4)), (caching_calls, 4)])
+@pytest.mark.parametrize(
+    ("draw_calls", "part"),
+    [*((lagging_calls, part) for part in range(sized(2, 4))), (caching_calls, 4)],
+)
 def test_the_verdict_is_that_of_all_interleavings_and_its_core_is_a_proof(draw_calls, part):
     verdicts = Counter()
     for seed in range(100 * part, 100 * (part + 1)):
@@ -224,7 +228,7 @@ def test_the_verdict_is_that_of_all_interleavings_and_its_core_is_a_proof(draw_c
 @pytest.mark.long
 @pytest.mark.parametrize("size", [2, 3, 5, 9, 17, 40])
 def test_a_cycle_through_any_number_of_processes_is_found_only_while_it_is_whole(size):
-    for seed in range(60 // size):
+    for seed in range(sized(40, 60) // size):
         random = Random(f"{size} {seed}")
         calls = ring(random, size)
         disguise = Disguise(random, keys=40)

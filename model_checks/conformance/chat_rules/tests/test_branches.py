@@ -20,6 +20,7 @@ def load(tmp_path):
     return load
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("body", "missing"),
     [

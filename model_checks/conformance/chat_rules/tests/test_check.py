@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.impl.chat import commands, text
 from telegraft.impl.chat.rules import (
     accounts,
@@ -80,7 +80,7 @@ def edit(monkeypatch):
     return edit
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edit):
     edit(
         chats.manage,
@@ -103,13 +103,13 @@ def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
     assert failure_of(*scenarios_with_two_moderators()).divergence.found.reason == "not-allowed"
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_default_states_have_every_combination_of_roles_in_the_model():
     default = {roles.without_names(state) for state, _ in roles.model_states(every_state=False)}
     assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     def scenario(driver):
         ann, bob, cat = driver.create_users("ann", "bob", "cat")
@@ -124,7 +124,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     assert len(shrunk.trace) == 5  # a user, a chat, a text, its deletion and the edit
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 @pytest.mark.parametrize("error", [-1, 1])
 @pytest.mark.parametrize(
     ("module", "limit", "scenario"),
@@ -311,7 +311,7 @@ def test_both_sides_agree_on_arguments_that_the_api_never_sends(scenario):
     assert failure_of(scenario) is None
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     edit(chats.join, "if membership.is_member:", "if False:")
     failure = counterexample.shrink(failure_of(*(partial(walks.walk, seed=seed) for seed in "123")))
@@ -350,9 +350,13 @@ def test_a_command_that_only_one_side_has_makes_the_check_unknown(monkeypatch):
     assert (result.verdict, result.details) == ("unknown", "add Example")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_branch_is_taken_without_the_random_walks():
-    assert check(parts_of(SIZES["ci"]._replace(walks=0))).verdict == "valid"
+    """The small size runs one part, and asks only for the branches of its module."""
+    parts = parts_of(SIZES["ci"]._replace(walks=0))
+    result = check({name: parts[name] for name in sized(["notifications"], list(parts))})
+    assert result.verdict == sized("unknown", "valid")
+    assert chat.notifications.__name__ not in result.details
 
 
 @pytest.mark.long

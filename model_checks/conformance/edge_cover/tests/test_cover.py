@@ -1,4 +1,7 @@
-"""Cores cover the edges of every model, and injected bugs cause steps that are not edges."""
+"""Cores cover the edges of models, and injected bugs cause steps that are not edges.
+
+``telegraft verify`` checks the verdict of every model.
+"""
 
 import json
 import os
@@ -11,21 +14,20 @@ from functools import cache
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.impl.raft.events import Event
 from telegraft.impl.raft.follower import Follower
 from telegraft.impl.raft.leader import Leader
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.conformance.edge_cover import report as report_module
 from telegraft.model_checks.conformance.edge_cover.cluster import Trial
-from telegraft.model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
+from telegraft.model_checks.conformance.edge_cover.models import CI, MODELS
 from telegraft.model_checks.conformance.edge_cover.report import (
     Report,
     cover_model,
     never_taken,
     report_lines,
     to_json,
-    verdict,
 )
 from telegraft.model_checks.mutants import Bug, Replacement, core, injected
 from telegraft.spec.raft.server_actions import RULES
@@ -44,34 +46,30 @@ def graphs() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def reports() -> list[Report]:
-    return [cover_model(model) for model in CI]
+    return [cover_model(model) for model in sized((MODELS["elections-of-3"], MODELS["replication"]), CI)]
 
 
-@pytest.mark.nightly
-def test_every_step_is_an_edge_and_uncovered_edges_are_intended(reports: list[Report]) -> None:
-    assert {report.model.name: report.verdict for report in reports} == {model.name: "valid" for model in CI}
-    assert verdict(reports) == "valid"
-
-
-@pytest.mark.nightly
+@pytest.mark.long
 def test_most_edges_in_reach_are_covered(reports: list[Report]) -> None:
     """What is left out is meant, and little; a driver that does less than it did shows here."""
     in_reach, covered = sum(r.in_reach for r in reports), sum(r.covered for r in reports)
-    assert covered > 20_000
+    assert covered > sized(1_000, 20_000)
     assert covered / in_reach > 0.85
     assert all(report.covered / report.in_reach > 0.75 for report in reports)
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
     losses = {"Forget", "Reincarnate", "Rebase"}  # these are faults, which lockstep covers
-    assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store", *losses}
+    in_other_models = {"Abandon", "Disregard", "StepDown", "Restart", "Transfer", "Reconfigure"}
+    in_other_models |= {"ReadRequest", "BeginRound", "Compact", "SendSnapshot", "Install", "Acknowledge"}
+    assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store", *losses, *sized(in_other_models, set())}
     whole = next(report for report in reports if report.model.name == "elections-of-3")
     assert whole.covered == whole.edges
     assert whole.reached_states == whole.states
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_json_report_has_consistent_counts(reports: list[Report]) -> None:
     found = to_json(reports)
     assert found["verdict"] == "valid"
@@ -80,12 +78,6 @@ def test_json_report_has_consistent_counts(reports: list[Report]) -> None:
             assert action in RULES
             assert row["covered"] <= row["in_reach"] <= row["edges"]
             assert row["in_reach"] - row["covered"] <= sum(row["instead"].values())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("model", DEEP, ids=lambda model: model.name)
-def test_larger_models_are_covered(model: Model) -> None:
-    assert cover_model(model).verdict == "valid"
 
 
 SEEN = {
@@ -247,7 +239,7 @@ def test_a_violation_is_exit_code_1() -> None:
     assert "A step of the core is not an edge." in result.stdout
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_coverage_is_the_same_in_any_process() -> None:
     outputs = {
         subprocess.run(

@@ -9,6 +9,7 @@ from types import ModuleType
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.model_checks.conformance.program_logs import log_audit
 from telegraft.model_checks.conformance.program_logs import model as log_model
 from telegraft.model_checks.conformance.program_logs.model import LogModel
@@ -33,17 +34,13 @@ from telegraft.model_checks.explorer.audit.probe import Probe
 from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Path as Run
 
+pytestmark = pytest.mark.long
+
 LOGS_PER_MODEL = 14
 
 
 def seeds(count):
-    return pytest.mark.parametrize(
-        "seeds",
-        [
-            pytest.param(range(count), marks=pytest.mark.long, id="gate"),
-            pytest.param(range(count, 5 * count), marks=pytest.mark.nightly, id="nightly"),
-        ],
-    )
+    return pytest.mark.parametrize("seeds", sized([range(count)], [range(count), range(count, 5 * count)]), ids=str)
 
 
 @pytest.fixture(autouse=True)

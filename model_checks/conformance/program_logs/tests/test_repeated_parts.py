@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.model_checks.conformance.program_logs import log_audit, repeated_parts
 from telegraft.model_checks.conformance.program_logs import model as model_module
 from telegraft.model_checks.conformance.program_logs.lost_lines import Kill
@@ -135,15 +136,14 @@ def repeats(monkeypatch):
     return parts
 
 
-@pytest.mark.parametrize(
-    "seeds", [pytest.param(range(300), marks=pytest.mark.long), pytest.param(range(6000), marks=pytest.mark.nightly)]
-)
-def test_result_is_that_of_following_every_part(tmp_path, monkeypatch, repeats, seeds):
+@pytest.mark.long
+def test_result_is_that_of_following_every_part(tmp_path, monkeypatch, repeats):
     findings = LogModel(ModelInstance("model", Shop(()), None)).audit.findings
     monkeypatch.setattr(log_audit, "audit_model", lambda *arguments: findings)  # that of the first states is slow
     monkeypatch.setattr(findings, "examine", lambda state: None)
 
     log = tmp_path / "log.jsonl"
+    seeds = range(sized(200, 6000))
     verdicts = Counter()
     for seed in seeds:
         rng = Random(seed)

@@ -210,7 +210,6 @@ def test_node_without_peers_that_loses_the_end_of_its_log_is_unknown(tmp_path):
 # --- whole nodes -----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("loss", "actions"),
     [

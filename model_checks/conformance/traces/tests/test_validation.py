@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from telegraft.dev.seed_search import first_found, seeds_from
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,
@@ -115,8 +115,8 @@ def rejected(trace: Recorded, folder: Path, spoil: Callable[[Recorded], None]) -
 
 
 def every(few: int, many: int) -> pytest.MarkDecorator:
-    """Spoil one record in ``few``; in the slow tier one in ``many``."""
-    return pytest.mark.parametrize("stride", [few, pytest.param(many, marks=pytest.mark.slow)])
+    """Spoil one record in ``few``; at the full size also one in ``many``."""
+    return pytest.mark.parametrize("stride", sized([few], [few, many]))
 
 
 @every(150, 17)
@@ -350,7 +350,6 @@ NUMBERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
 """Of which record a number is changed, how, and what is said of it."""
 
 
-@pytest.mark.nightly
 @pytest.mark.parametrize("name", NUMBERS)
 def test_numbers_that_the_specification_does_not_have_are_compared(
     answering: Recorded, name: str, tmp_path: Path

@@ -13,6 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from linearizability.values.named_tuples import exact
+from telegraft.dev.sizes import sampled
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.explorer import explore as explore_module
 from telegraft.model_checks.explorer.audit import audited_search, model_audit
@@ -503,7 +504,8 @@ def good(s): return len(s) <= 6
     assert len(one) == 7
 
 
-@pytest.mark.nightly
+@pytest.mark.long
+@sampled("raft-tla", "figure-8", "chat-permissions")
 @pytest.mark.parametrize("name", PROFILES)
 def test_built_in_profile_has_no_mistake(name, monkeypatch):
     monkeypatch.setattr(explore_module, "BUILT_IN_PACKAGES", ())

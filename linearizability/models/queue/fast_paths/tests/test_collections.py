@@ -1,6 +1,5 @@
 """Tests collections with unknown outcomes against both search engines, brute force and known verdicts."""
 
-import os
 import random
 from collections import Counter
 
@@ -10,14 +9,11 @@ from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.models import find, intervals
 from linearizability.models.queue.fast_paths.tests.comparison import compare
 from linearizability.search import ENGINES
+from linearizability.search.tests.comparison import MANY_HISTORIES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.support import long_except
-from telegraft.dev.sizes import sampled
-
-HISTORIES = 800
-
-MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
+from telegraft.dev.sizes import sampled, sized
 
 
 @pytest.fixture(autouse=True)
@@ -28,13 +24,7 @@ def _fast_path_explanations(monkeypatch):
 
 @pytest.mark.parametrize("name", long_except("stack", KINDS))
 def test_verdict_matches_brute_force(name):
-    compare(name, range(HISTORIES))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", KINDS)
-def test_verdict_matches_brute_force_on_more_histories(name):
-    compare(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
+    compare(name, range(sized(600, MANY_HISTORIES)))
 
 
 @pytest.mark.long
@@ -43,7 +33,7 @@ def test_verdict_matches_brute_force_on_more_histories(name):
 def test_splitting_a_history_with_repeated_values_keeps_its_verdict(name):
     """The verdicts of the parts combine to the brute-force verdict on the whole history."""
     model, seen = find(name), Counter()
-    for seed in range(6 * HISTORIES):
+    for seed in range(4_800):
         recorded = played(random.Random(f"cut {name} {seed}"), name, most=8, values=2)
         parts = list(model.partition(recorded).values())
         if len(parts) < 2 or not any(op.outcome is Outcome.OK for op in recorded):
