@@ -191,6 +191,7 @@ async def test_two_clusters_share_no_address(tmp_path):
         assert len({HOST, *(host for site in sites for host in (site.bind_host, site.advertise_host))}) == 9
 
 
+@pytest.mark.long
 def test_reserved_port_is_not_given_to_another_process():
     (port,) = ports.free_ports(1)
     code = f"from telegraft.harness.cluster.network import ports as p; p.LOWEST_PORT = {port}"

@@ -1,34 +1,42 @@
 """Real storage engines survive power loss in their safe modes only, and any system gets disk faults.
 
-``pytest -m slow -rP`` on this file prints each mode's verdicts and its number of faults.
+``TEST_SIZE=full pytest -m long -rP`` on this file prints each mode's verdicts and its number of faults.
 """
 
 import ctypes.util
 import io
-import json
 import shutil
-import subprocess
-import sys
 from collections import Counter
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.report.tests.records import show
 from telegraft.harness.systems import registry
+from telegraft.harness.systems.tests.forked_commands import run_harness
+
+pytestmark = pytest.mark.long
 
 ADAPTER = Path(__file__).with_name("engine_system.py")
 
-PATIENCE_S = 600
-SEEDS = range(1, 11)
+SEEDS = range(1, sized(2, 11))
 
 POWER_LOSS = "--faults kill --lose-unsynced"
 LIBRARY_PACKAGES = {"lmdb": "liblmdb0", "leveldb": "libleveldb1d"}
 
-SAFE = ("sqlite-wal-full", "redis", "lmdb", "leveldb-sync", "lmdb-writemap", "sqlite-delete-extra")
-UNSAFE = ("sqlite-wal-normal", "redis-everysec", "lmdb-nosync", "leveldb")
+
+def external(*modes):
+    return [pytest.param(mode, marks=pytest.mark.external) for mode in modes]
+
+
+SAFE = [
+    "sqlite-wal-full",
+    *sized([], ["sqlite-delete-extra"]),
+    *external("redis", "lmdb", "leveldb-sync", "lmdb-writemap"),
+]
+UNSAFE = ["sqlite-wal-normal", *external("redis-everysec", "lmdb-nosync", "leveldb")]
 
 BUILT_IN = {
     "redis": "--system redis --fault-duration 0.5..0.8",
@@ -49,34 +57,16 @@ def skip_if_missing(mode):
 
 def run(mode, out, arguments, seed=1):
     """Return the verdict.json of a run with one node."""
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "telegraft.impl",
-        "harness",
-        "run",
-        "--json",
-        "--nodes",
-        "1",
-        "--out",
-        str(out),
-    ]
-    command += ["--seed", str(seed), *arguments.split()]
+    flags = ["--nodes", "1", "--out", out, "--seed", seed, *arguments.split()]
     if mode in BUILT_IN:
-        command += BUILT_IN[mode].split()
-    else:
-        command += ["--system", str(ADAPTER), "--option", f"engine={mode}"]
-
-    done = subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False)
-    assert done.stdout, done.stderr
-    return json.loads(done.stdout)
+        return run_harness([*flags, *BUILT_IN[mode].split()])
+    return run_harness([*flags, "--system", ADAPTER, "--option", f"engine={mode}"])
 
 
-def run_ten_seeds(mode, out):
+def run_seeds(mode, out):
     skip_if_missing(mode)
     # With five syncs per commit, a rollback journal needs longer for the 200 operations of a valid run.
-    duration_s = 20 if mode == "sqlite-delete-extra" else 8
+    duration_s = 20 if mode == "sqlite-delete-extra" else sized(3, 8)
     records = [run(mode, out, f"{POWER_LOSS} --duration {duration_s} --no-report", seed) for seed in SEEDS]
     faults = sum(record["faults"]["kill"] for record in records)
     during_sync = sum(record["power_losses_during_sync"] for record in records)
@@ -85,19 +75,17 @@ def run_ten_seeds(mode, out):
     return records
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", SAFE)
 def test_a_safe_mode_is_valid_with_every_seed(mode, tmp_path):
-    assert [record["reason"] for record in run_ten_seeds(mode, tmp_path) if record["verdict"] != "valid"] == []
+    assert [record["reason"] for record in run_seeds(mode, tmp_path) if record["verdict"] != "valid"] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", UNSAFE)
 def test_an_unsafe_mode_is_invalid_with_every_seed(mode, tmp_path):
-    assert {record["verdict"] for record in run_ten_seeds(mode, tmp_path)} == {"invalid"}
+    assert {record["verdict"] for record in run_seeds(mode, tmp_path)} == {"invalid"}
 
 
-@pytest.mark.slow
+@pytest.mark.external
 @pytest.mark.parametrize("mode", ["lmdb-alone", "leveldb-sync-alone"])
 @pytest.mark.parametrize(
     ("seed", "file_system", "verdict"), [(1, "posix", "invalid"), (2, "posix", "invalid"), (1, "ext4", "valid")]
@@ -108,9 +96,8 @@ def test_an_unsynced_startup_name_is_lost_with_any_seed_except_on_ext4(mode, see
     assert record["verdict"] == verdict, record["reason"]
 
 
-@pytest.mark.slow
 def test_nearly_every_power_loss_exposes_a_reply_before_the_sync(tmp_path):
-    records = run_ten_seeds("journal-replies-first", tmp_path)
+    records = run_seeds("journal-replies-first", tmp_path)
     # The server holds a lock until its sync returns, so each loss takes at most one add.
     lost = sum(int(record["lost"].split()[0]) for record in records)
     print(f"{lost} acknowledged adds were lost")
@@ -118,14 +105,12 @@ def test_nearly_every_power_loss_exposes_a_reply_before_the_sync(tmp_path):
     assert lost >= 0.9 * sum(record["power_losses_during_sync"] for record in records)  # a fault may have several
 
 
-@pytest.mark.slow
 def test_node_js_runs_without_io_uring(tmp_path):
     skip_if_missing("node")
-    record = run("node", tmp_path, f"{POWER_LOSS} --duration 6 --no-report")
+    record = run("node", tmp_path, f"{POWER_LOSS} --duration {sized(2, 6)} --no-report")
     assert record["verdict"] == "valid", record["reason"]
 
 
-@pytest.mark.long
 @sampled("journal-ignores-errors")
 @pytest.mark.parametrize(
     ("mode", "faults", "verdict"),
@@ -141,14 +126,12 @@ def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
     assert (record["verdict"], record["faults_missed"]) == (verdict, []), record["reason"]
 
 
-@pytest.mark.nightly
 def test_a_disk_fault_that_meets_no_sync_makes_the_run_unknown(tmp_path):
     record = run("sqlite-wal-off", tmp_path, "--faults disk-slow,disk-failing --duration 2 --no-report")
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["disk-slow", "disk-failing"])
     assert all("missed: there was no sync" in note for note in record["fault_notes"])
 
 
-@pytest.mark.nightly
 def test_data_outside_the_directory_is_named_in_the_json_the_terminal_and_the_report(tmp_path):
     record = run("journal-outside", tmp_path, f"{POWER_LOSS} --duration 2 --rate 60")
     journal = str(Path(record["run_dir"]).resolve() / "nodes" / "journal")

@@ -3,7 +3,7 @@
 import pytest
 
 from telegraft.harness.systems.registry import SystemUnusable, load
-from telegraft.harness.tests.command_process import telegraft
+from telegraft.harness.systems.tests.forked_commands import run_command
 
 STORE = """
 from telegraft.harness.system_runs.system_run import SystemRun
@@ -41,7 +41,7 @@ def adapter(tmp_path):
 def test_run_is_refused_with_advice(hook, adapter, tmp_path):
     body, words = REFUSED[hook]
     options = ["--nodes=1", "--faults=none", "--duration=2", f"--out={tmp_path / 'runs'}"]
-    done = telegraft("harness", "run", f"--system={adapter(body)}", *options)
+    done = run_command(["harness", "run", f"--system={adapter(body)}", *options])
     assert done.returncode == 2
     assert [word for word in words if word not in done.stderr] == []
     assert not (tmp_path / "runs").exists()

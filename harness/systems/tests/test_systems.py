@@ -19,13 +19,14 @@ from typer.testing import CliRunner
 
 from linearizability.verdict import EXIT_CODES
 from telegraft.dev.seed_search import seeds_from
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.system import Chat
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.cli import harness_app
 from telegraft.harness.cluster.network import socket_owners
+from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Checker
@@ -43,7 +44,8 @@ from telegraft.harness.systems import NotDone, System
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.system import HOST, Site
-from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
+from telegraft.harness.systems.tests.forked_commands import run_harness
+from telegraft.harness.systems.tests.scripted_system import SITES, SMALL, Scripted
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
 from telegraft.harness.workloads.built_in_workloads import MIXES
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -52,7 +54,6 @@ from telegraft.impl.chat.commands.replies import ChatCreated, Message, Messages
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client import errors
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
-lazy from telegraft.harness.cluster.network.ports import free_ports
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 
@@ -652,23 +653,9 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
 )
 def test_small_system_is_invalid_only_with_an_injected_bug(bug, verdict, more, tmp_path):
     options = ["--duration", "4", "--out", str(tmp_path), *more]
-    options += ["--option", f"bug={bug}"] if bug else []
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "telegraft.impl.cli.app",
-        "harness",
-        "run",
-        "--json",
-        "--system",
-        str(SMALL),
-        *options,
-    ]
+    options += ["--option", f"bug={bug}"] if bug else sized(["--rate", "8"], [])
     for seed in seeds_from(1, 4 if bug else 1):
-        seeded = [*command, "--seed", str(seed)]
-        done = subprocess.run(seeded, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-        record = json.loads(done.stdout)
+        record = run_harness(["--system", SMALL, *options, "--seed", seed])
         if record["history_verdict"] == verdict:
             break
     assert record["history_verdict"] == verdict, record

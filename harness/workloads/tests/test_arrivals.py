@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.workloads.add_backlog import Backlog
 from telegraft.harness.workloads.arrivals import READS_OF_ALL
 from telegraft.harness.workloads.workload import Request
@@ -56,7 +57,7 @@ def is_gaining(replicas, read, seed=0, *, is_counter=False, wait_s=WAIT_S):
     return backlog.is_gaining(-SETTLE_S, wait_s)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(sized(2, 5)))
 def test_reads_that_mix_diverged_replicas_are_not_gaining(seed):
     assert not is_gaining([complete, complete, diverged], any_replica_for_each_element, seed)
 
@@ -76,13 +77,13 @@ def test_replicas_that_catch_up_with_what_a_peer_has_shown_are_gaining(read, is_
     assert is_gaining(replicas, read, is_counter=is_counter)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(sized(4, 10)))
 def test_slow_replicas_that_answer_at_random_are_gaining_in_a_long_wait(seed):
     replicas = [complete, lambda at_s: set(range(5 + at_s // 4)), lambda at_s: set(range(3))]
     assert is_gaining(replicas, any_follower, seed, wait_s=30)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(sized(2, 5)))
 def test_diverged_replicas_are_not_gaining_in_a_long_wait_even_if_only_one_is_complete(seed):
     assert not is_gaining([complete, diverged, diverged], any_replica_for_each_element, seed, wait_s=60)
 
@@ -91,7 +92,7 @@ def test_replica_that_catches_up_by_a_single_element_is_gaining():
     assert is_gaining([complete, complete, lambda at_s: set(range(at_s // WAIT_S))], own_replica)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(sized(2, 5)))
 def test_replica_that_catches_up_behind_mixed_reads_is_gaining(seed):
     assert is_gaining([complete, complete, catching_up], any_replica_for_each_element, seed)
 

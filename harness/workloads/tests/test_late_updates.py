@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.run.tests.conclusion import codes, concluded
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
@@ -136,6 +137,7 @@ async def test_one_complete_read_does_not_end_the_wait_for_a_lagging_replica(mod
     assert done.seconds > 20
 
 
+@sampled("eventual-set", "steady-and-lossy", "two-batches")
 @both_models
 @pytest.mark.parametrize(
     ("due", "patience_s"),
@@ -179,6 +181,7 @@ async def test_a_single_missing_job_is_lost(model, position, tmp_path, autojump_
     assert (await run_against(system, tmp_path)).record["verdict"] == "invalid"
 
 
+@sampled("eventual-set", "prompt", "half-late")
 @both_models
 @pytest.mark.parametrize(
     "due",

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.one_run import run_clients
@@ -125,6 +126,7 @@ async def test_clients_burst_together(autojump_clock):
     assert tenths[-1] > 2.5 * tenths[len(tenths) // 2]
 
 
+@sampled("contended", "scattered-register", "scattered-list-append", "scattered-eventual-set")
 @pytest.mark.parametrize("model", WORKLOADS)
 @pytest.mark.parametrize(("keys", "others"), [(min, max), (max, min)], ids=["contended", "scattered"])
 async def test_a_correct_store_with_unknown_outcomes_is_valid_in_extreme_shapes(
@@ -172,6 +174,7 @@ async def test_many_keys_of_a_slow_store_are_read_concurrently_through_every_nod
     assert store.connections == 0
 
 
+@sampled("0-1", "-1-3")
 @pytest.mark.parametrize("node", SITES)
 @pytest.mark.parametrize("position", [0, -1])
 async def test_one_key_of_many_that_one_node_cannot_read_is_missed(node, position, tmp_path, autojump_clock):

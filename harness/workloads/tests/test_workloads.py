@@ -4,8 +4,6 @@ import io
 import json
 import re
 import shutil
-import subprocess
-import sys
 from collections import defaultdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -29,7 +27,8 @@ from telegraft.harness.systems import NotDone, Request, System, Workload
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.adapters.postgresql import PostgreSQL
 from telegraft.harness.systems.registry import SystemUnusable
-from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES
+from telegraft.harness.systems.tests.forked_commands import run_command
+from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
 from telegraft.harness.verdict.checker_process import check_history, check_in_subprocess
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
@@ -462,25 +461,12 @@ def test_an_expected_verdict_can_name_the_anomaly(expected, found, status):
 
 
 def harness_run(out, *arguments):
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "telegraft.impl.cli.app",
-        "harness",
-        "run",
-        "--seed",
-        "1",
-        "--faults",
-        "none",
-    ]
-    command += ["--out", str(out), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = run_command(["harness", "run", "--seed", "1", "--faults", "none", "--out", out, *arguments])
     assert (out / "latest").exists(), done.stderr
     return json.loads((out / "latest" / "verdict.json").read_text()), done.stdout
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_run_with_an_adapters_own_workload_and_model(tmp_path):
     adapter = Path(shutil.copy(OWN, tmp_path))
     record, terminal = harness_run(tmp_path, "--system", str(adapter), "--duration", "2", "--no-report")
@@ -488,15 +474,13 @@ def test_a_run_with_an_adapters_own_workload_and_model(tmp_path):
     assert record["system"]["options"] == own_params().drawn_options
     assert "size=163" in terminal
     again = re.search("telegraft (check .*)", (tmp_path / "latest" / "replay.txt").read_text())[1].split()
-    checked = subprocess.run(
-        [sys.executable, "-P", "-m", "telegraft.impl.cli.app", *again], capture_output=True, check=False
-    )
+    checked = run_command(again)
     assert checked.returncode == 1, checked.stderr
     adapter.unlink()
     assert "size=163" in write_report(tmp_path / "latest").read_text()
 
 
-@pytest.mark.long
+@pytest.mark.external
 @pytest.mark.skipif(bool(PostgreSQL().missing()), reason=PostgreSQL().missing())
 def test_postgresql_at_read_committed_is_not_serializable():
     with TemporaryDirectory() as name:

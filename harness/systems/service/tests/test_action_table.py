@@ -50,6 +50,7 @@ def test_a_missing_program_names_its_line(tmp_path):
     assert service.missing().endswith("line 5: `run`: no-such-program is not on PATH")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("shell", ["sh -c", "/bin/bash --norc -o pipefail -ec", "timeout 9 env A=1 bash -Eec"])
 async def test_a_script_fails_on_an_unset_variable_and_may_have_any_of_its_own(shell, tmp_path):
     script = "for node_id in 1; do echo $node_id ${OPTIONAL:-}; done; echo $NODEDIR/data"

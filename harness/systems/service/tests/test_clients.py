@@ -96,6 +96,7 @@ async def abandon_request(client):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_program_outlives_its_errors(tmp_path):
     script = """read r; echo '{"type": "fail"}'; read r; echo '{"type": "oops"}'; read r; echo hi >&2; ok "$r" """
     with program(tmp_path, script) as client:
@@ -106,6 +107,7 @@ async def test_program_outlives_its_errors(tmp_path):
     assert (tmp_path / "log").read_text() == "hi\n"
 
 
+@pytest.mark.long
 async def test_exit_of_a_program_quotes_only_an_error_since_its_start(tmp_path):
     for script, ending in (("echo 'KeyError: 1' >&2", "log, which has: KeyError: 1"), ("echo bye >&2", "log")):
         with program(tmp_path, script) as client, pytest.raises(UnknownOutcome) as error:
@@ -113,12 +115,14 @@ async def test_exit_of_a_program_quotes_only_an_error_since_its_start(tmp_path):
         assert str(error.value).endswith(ending)
 
 
+@pytest.mark.long
 async def test_program_that_reopens_standard_error_keeps_the_log(tmp_path):
     with program(tmp_path, "echo a >&2; echo b > /dev/stderr; read r; ok 1") as client:
         assert await ask(client) == 1
     assert (tmp_path / "log").read_text() == "a\nb\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("limit_s", "expected"), [(60, 2), (0, 1)])
 async def test_late_answer_is_discarded_and_a_silent_program_is_replaced(tmp_path, limit_s, expected):
     with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; read r; ok 2", limit_s) as client:
@@ -127,6 +131,7 @@ async def test_late_answer_is_discarded_and_a_silent_program_is_replaced(tmp_pat
         assert await ask(client) == expected
 
 
+@pytest.mark.long
 async def test_program_that_exits_leaves_an_unknown_outcome_and_is_started_again(tmp_path):
     with program(tmp_path, "read r; mkdir once && exit; ok 1") as client:
         with pytest.raises(UnknownOutcome, match="exited"):
@@ -134,6 +139,7 @@ async def test_program_that_exits_leaves_an_unknown_outcome_and_is_started_again
         assert await ask(client) == 1
 
 
+@pytest.mark.long
 async def test_stray_output_ends_the_run(tmp_path):
     with program(tmp_path, "echo connected; cat") as client, pytest.raises(AdapterError, match="'connected'"):
         await ask(client)
@@ -144,6 +150,7 @@ async def test_stray_output_ends_the_run(tmp_path):
             await ask(client)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("f", "output", "expected"),
     [
@@ -160,6 +167,7 @@ async def test_answer_that_is_left_over_at_the_end_is_noted(tmp_path, f, output,
     assert client.extra_answer == expected
 
 
+@pytest.mark.long
 async def test_late_answer_at_the_end_is_not_an_extra_one(tmp_path):
     with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; touch done; cat") as client:
         await abandon_request(client)
@@ -169,6 +177,7 @@ async def test_late_answer_at_the_end_is_not_an_extra_one(tmp_path):
     assert client.extra_answer == ""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script", ["read r; cat; ok 1", """read r; printf '{"type": "ok"}'; cat"""])
 async def test_program_that_answers_only_at_the_end_of_its_input_is_told_to_flush(tmp_path, script, monkeypatch):
     monkeypatch.setattr("telegraft.harness.systems.service.client_program.FLUSH_S", 60)
@@ -178,6 +187,7 @@ async def test_program_that_answers_only_at_the_end_of_its_input_is_told_to_flus
             await client.prepare()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("answer", "may_buffer"), [("ok 1", False), ("""echo '{"type": "info"}'""", True)])
 async def test_program_that_hangs_until_its_input_ends_is_only_replaced(tmp_path, answer, may_buffer):
     script = f"read r; if [ -e again ]; then ok 2; else touch began; cat; {answer}; fi"

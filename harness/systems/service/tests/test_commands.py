@@ -130,12 +130,14 @@ def test_output_never_controls_the_terminal(text):
         assert len(line) < 2 * SHOWN_COLUMNS
 
 
+@pytest.mark.long
 async def test_failed_load_names_what_it_ended_with(tmp_path):
     client = LoadClient("node1", lambda _: Invocation(["sh", "-c", "echo 404 >&2; exit 22"], tmp_path, os.environ))
     with pytest.raises(UnknownOutcome, match=r"^exit status 22: 404$"):
         await client.ask("load", None, 1)
 
 
+@pytest.mark.long
 async def test_script_keeps_its_own_variables(tmp_path):
     system = adapter(tmp_path, """load = "true"\ncheck = "sh -c 'id=7; echo $id $nodes; printenv PORT'" """)()
     call = Call()
@@ -154,6 +156,7 @@ def test_output_is_bounded_but_compared_whole_and_in_any_order():
     assert output(b"\n" * 2 * KEPT_BYTES, b"x")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("rest", "status"), [("exit 0", 0), ("exit 3", 3), ("sleep 600", None), ("yes >&2", None)])
 async def test_daemon_ends_with_its_command(tmp_path, rest, status):
     call = Call()
@@ -170,6 +173,7 @@ async def test_daemon_ends_with_its_command(tmp_path, rest, status):
     assert status is None or not call.stderr.has_own_text
 
 
+@pytest.mark.long
 async def test_missing_program_is_a_mistake(tmp_path):
     with pytest.raises(AdapterError, match="cannot be started"):
         await Call().run(Invocation(["./absent"], tmp_path, {}))

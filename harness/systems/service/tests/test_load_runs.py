@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.faults.nemesis import RETRIES
 from telegraft.harness.systems.service.tests.test_tier_runs import RUN, application, codes
+from telegraft.harness.systems.tests.forked_commands import run_harness
 
 pytestmark = pytest.mark.long
 
@@ -45,10 +46,11 @@ def test_valid_verdict_says_what_was_not_checked(flags):
     assert "try-double-request" in [hint["code"] for hint in record["coded_hints"]]
 
 
-@pytest.mark.nightly
+@sampled("check_always")
 @pytest.mark.parametrize("more", ["", "check_always = true"])
 def test_violation_shows_its_output_and_the_faults(flags, more):
-    arguments = flags(service(flaw="retries one-trip", more=more), "--duration=6", "--faults=client-link")
+    options = ["--duration=6", "--faults=client-link", *sized(["--fail-fast"], [])]
+    arguments = flags(service(flaw="retries one-trip", more=more), *options)
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
     assert record["anomaly"] == "failed-check", record["reason"]
     assert any("dropped" in fault for fault in record["active_faults"])
@@ -57,28 +59,26 @@ def test_violation_shows_its_output_and_the_faults(flags, more):
     assert "<b>twice" not in page
 
 
-@pytest.mark.nightly
+@sampled("without sending")
 @pytest.mark.parametrize(("load", "error"), [("true", "without sending anything"), ("ls absent", "absent")])
 def test_useless_load_is_unknown_although_the_check_has_traffic(flags, load, error):
-    record = run_harness(flags(service(load, more="check_always = true")))
+    record = run_harness(flags(service(load, more="check_always = true"), *sized(SMOKE, ())))
     assert codes(record) == ["never-succeeded", "history-undecided"]
     assert error in record["reason"]
 
 
-@pytest.mark.nightly
 def test_tier_that_only_the_check_uses_is_idle(flags):
     text = service(check=DUPLICATES.replace(" db ", " other "), more=f'[tier.other]\ncommand = "{RUN} db"')
     record = run_harness(flags(text, *SMOKE))
     assert record["coded_doubts"] == [{"code": "tiers-unused", "tiers": ["other"]}]
 
 
-@pytest.mark.nightly
 def test_check_beside_a_model_has_its_own_verdict(flags):
     record = run_harness(flags('check = "head -n 1 $NODE_DIR/../db/rows"' + application(), *SMOKE))
     assert (record["history_verdict"], record["anomaly"]) == ("valid", "failed-check")
 
 
-@pytest.mark.nightly
+@sampled("-invalid")
 @pytest.mark.parametrize(
     ("option", "check", "verdict"),
     [
@@ -106,7 +106,7 @@ check = "{check}"
         assert codes(record) == ["images-undecided"]
 
 
-@pytest.mark.nightly
+@sampled("-invalid")
 @pytest.mark.parametrize(("check_always", "verdict"), [("true", "invalid"), ("false", "valid")])
 def test_rows_of_the_check_in_a_faulty_start_count_if_it_must_always_hold(flags, check_always, verdict):
     text = f"""
@@ -144,7 +144,7 @@ def test_doubled_request_finds_a_race_and_is_named(flags):
     assert "two records for two requests" in " ".join(record["headline"])
 
 
-@pytest.mark.nightly
+@sampled("2")
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_correct_shop_is_valid_with_doubled_requests(flags, nodes):
     record = run_harness(flags(shop(), *DOUBLING, f"--nodes={nodes}"))
@@ -154,7 +154,6 @@ def test_correct_shop_is_valid_with_doubled_requests(flags, nodes):
     assert "try-double-request" not in hints
 
 
-@pytest.mark.nightly
 def test_load_that_is_not_http_cannot_be_doubled(flags):
     record = run_harness(flags(service(), *DOUBLING))
     assert (record["verdict"], codes(record)[0]) == ("unknown", "nothing-doubled")
@@ -167,7 +166,7 @@ def test_load_that_ignores_its_errors_is_unknown(flags):
     assert "with status 404" in record["reason"]
 
 
-@pytest.mark.nightly
+@sampled("check-then-pay")
 @pytest.mark.parametrize(("bug", "verdict"), [("check-then-pay", "invalid"), ("", "valid")])
 def test_example_shows_its_race_although_each_instance_has_its_own_data(flags, bug, verdict):
     if shutil.which("curl") is None:

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member
 from telegraft.harness.crash_images.reproduction.node_script import SCRIPT, Launch
@@ -18,6 +17,7 @@ from telegraft.harness.systems.service.commands import Call
 from telegraft.harness.systems.service.plain_paths import SPECIAL, PlainPaths
 from telegraft.harness.systems.service.tests.test_set_up_mistakes import HTTP, STORE
 from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_harness
 
 AWKWARD = 'My  Ann\'s "$(touch x)" `touch x`; *\\ \n#'
 
@@ -61,6 +61,7 @@ def site_in(folder):
     return sites[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "script",
     [
@@ -84,11 +85,13 @@ async def test_command_sees_the_real_folder(service, folder, script):
     assert (call.stdout.first_lines(), call.stderr.first_lines()) == (["found"], [])
 
 
+@pytest.mark.long
 async def test_removal_reaches_the_folder_of_the_node(service, folder):
     await service(check="rm -rf $NODE_DIR").run_check(Call(), site_in(folder))
     assert list((folder / "nodes").iterdir()) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("parent", ["$here/..", "${NODE_DIR}/../../..", "$here/../../home*"])
 async def test_changes_above_the_folder_reach_the_real_one_at_once(service, folder, parent):
     script = f"cd {parent} && rm beside && echo made > made && find . -maxdepth 1 -type f"
@@ -98,6 +101,7 @@ async def test_changes_above_the_folder_reach_the_real_one_at_once(service, fold
     assert {path.name for path in folder.parent.iterdir()} == {"made", folder.name}
 
 
+@pytest.mark.long
 async def test_a_file_that_a_program_creates_above_the_link_is_kept(service, folder):
     system = service(check=["sh", "-c", "cd $here && cd .. && mkdir shared && echo kept > shared/data"])
     await system.run_check(Call(), site_in(folder))
@@ -155,7 +159,7 @@ def test_run_has_volumes_at_the_real_folder_and_removes_its_links(namespaces, tm
     volumes = json.dumps(["$here/data", str(links)])
     (folder / "store.toml").write_text(f"command = {command}\nport = 8000\nvolumes = {volumes}\n{HTTP}")
 
-    flags = ["--nodes=1", "--faults=none", "--duration=2", "--no-report"]
+    flags = ["--nodes=1", "--faults=none", "--duration=2", *FEW_CLIENTS, "--no-report"]
     record = run_harness([f"--system={folder}/store.toml", f"--out={folder}/runs", *flags])
     assert record["verdict"] == "valid", record["reason"]
     assert [*links.iterdir(), *(folder / "data").iterdir()] == []

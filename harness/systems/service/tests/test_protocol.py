@@ -118,6 +118,7 @@ async def wait_until(condition):
             await trio.sleep(0.01)
 
 
+@pytest.mark.long
 async def test_each_death_leaves_one_gap(tmp_path):
     async with watched(tmp_path) as (node, log):
         node.pause()
@@ -172,6 +173,7 @@ async def test_buffered_log_is_unknown(tmp_path, monkeypatch, verdict):
     assert "Flush each line" in check.reason
 
 
+@pytest.mark.long
 async def test_gap_of_a_graceful_stop_covers_its_last_lines(tmp_path):
     script = "trap 'echo >> steps.jsonl; exit' TERM; sleep 60 & touch ready; wait"
     async with watched(tmp_path, ["sh", "-c", script]) as (node, log):
@@ -180,6 +182,7 @@ async def test_gap_of_a_graceful_stop_covers_its_last_lines(tmp_path):
     assert log.gaps == [Gap(1, 0, 1)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("script", "damage"),
     [

@@ -1,21 +1,22 @@
 """Whole runs of services that log their steps."""
 
 import json
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
 from telegraft.harness.report.page import write_report
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
 from telegraft.harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
 
 pytestmark = pytest.mark.long
 
 ROUND = "".join(json.dumps({"action": action}) + "\n" for action in ("Write", "Sync", "Reply"))
+
+SHORT = ("--faults=none", "--nodes=1", "--duration=2", *FEW_CLIENTS)
 
 
 def service(folder, script):
@@ -34,7 +35,7 @@ def schedule(folder, *faults):
 
 def test_impossible_step_is_in_every_report(flags, tmp_path):
     text = service(tmp_path, f"""echo '{ROUND}{{"action": "Reply", "note": "<i>"}}' >> $steps""")
-    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", f"--junit={tmp_path}/ci.xml"))
+    record = run_harness(flags(text, *SHORT, f"--junit={tmp_path}/ci.xml"))
     assert (record["verdict"], record["history_verdict"]) == ("invalid", "valid")
     assert record["headline"][0].startswith("INVALID  Impossible step in steps.jsonl, line 4: Reply is not enabled")
     assert "line 2: Sync" in (tmp_path / "ci.xml").read_text()
@@ -44,33 +45,30 @@ def test_impossible_step_is_in_every_report(flags, tmp_path):
     assert "<i>" not in page
 
     (tmp_path / "latest/verdict.json").write_text(json.dumps(record | {"history_verdict": "unknown"}))
-    again = subprocess.run([sys.executable, "-P", "-m", "telegraft.impl", "check", tmp_path / "latest"], check=False)
+    again = run_command(["check", tmp_path / "latest"])
     assert again.returncode == 3  # it checks only the history, which must not clear the run
 
 
-@pytest.mark.nightly
 def test_report_draws_the_fault_before_the_step(flags, tmp_path):
     text = service(tmp_path, """mkdir started || echo '{"action": "Reply"}' >> $steps""")
-    record = run_harness(flags(text, schedule(tmp_path, {"family": "kill"}), "--nodes=1", "--duration=3"))
+    record = run_harness(flags(text, schedule(tmp_path, {"family": "kill"}), "--nodes=1", "--duration=3", *FEW_CLIENTS))
     assert record["protocol"]["verdict"] == "invalid"  # two lines are missing, and the kill excuses one
     assert '<li class="fault"><p><b>kill' in write_report(tmp_path / "latest").read_text()
 
 
-@pytest.mark.nightly
 def test_disk_faults_and_the_check_for_shared_files_spare_the_log(flags, tmp_path):
     loop = f"printf '{ROUND}' >> $steps; sync $steps || echo failed >> $steps; cat $steps > /dev/null"
     text = service(tmp_path, f"while sleep 0.1; do {loop}; done &")
     faults = schedule(tmp_path, *({"family": name} for name in ("disk-failing", "power-loss", "partition")))
-    record = run_harness(flags(text, faults, "--duration=7"))
+    record = run_harness(flags(text, faults, "--duration=7", *FEW_CLIENTS))
     assert record["protocol"]["verdict"] == "valid", record["protocol"]
     assert "steps.jsonl" not in json.dumps([record[key] for key in ("problems", "warnings", "unjudged_files")])
 
 
-@pytest.mark.nightly
 def test_any_user_of_an_image_in_a_tier_appends(flags, tmp_path):
     entry = f"#!/bin/sh\nprintf '{ROUND}' >> $LOG; exec sleep 600"
     save_image(tmp_path / "i.tar", [{**programs("sh", "sleep"), "entry": entry}], Entrypoint=["/entry"], User="1234")
     text = service(tmp_path, "") + '[tier.db]\nnodes = 2\nimage = "i.tar"\nenvironment.LOG = "$steps"'
-    record = run_harness(flags(text, "--faults=none", "--lose-unsynced", "--nodes=1", "--duration=2"))
+    record = run_harness(flags(text, *SHORT, "--lose-unsynced"))
     assert (record["protocol"]["verdict"], record["protocol"]["steps"]) == ("valid", 6)
     assert not record["unjudged_files"]

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from telegraft.dev.sizes import sampled
-from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines import namespaces
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
 from telegraft.impl.runtime.processes.supervisor import with_descendants
 
 pytestmark = pytest.mark.long
@@ -36,14 +36,14 @@ write.request = "GET /$key/$value"
 
 
 def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tmp_path):
-    record = run_harness(flags(SERVICE, "--faults=partition,kill", "--duration=6"))
+    record = run_harness(flags(SERVICE, "--faults=partition,kill", "--duration=6", *FEW_CLIENTS))
     assert record["verdict"] == "valid", record["reason"]
     assert (tmp_path / "latest/nodes/1/relay_store/health").exists()
     assert not (tmp_path / "latest/nodes/machines").exists()
     assert not Path("/relay_store").exists()
 
 
-@pytest.mark.nightly
+@sampled("fails_in_a_loop")
 @pytest.mark.parametrize(
     ("recovery", "verdict", "reason"),
     [
@@ -57,7 +57,7 @@ def test_a_member_that_loops_cannot_rejoin_unlike_one_that_catches_up(flags, tmp
     schedule = tmp_path / "faults.json"
     schedule.write_text(json.dumps([{"family": "kill", "nodes": [3], "start_s": 0.5, "duration_s": 0.2}]))
 
-    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=2", "--nodes=3"))
+    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=2", "--nodes=3", *FEW_CLIENTS))
     assert record["verdict"] == verdict, record["reason"]
     assert reason in record["reason"]
     assert (tmp_path / "latest/nodes/3/mark").exists()
@@ -73,7 +73,7 @@ def test_campaign_finds_stale_reads(flags):
 def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
     text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
-    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2"))
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", *FEW_CLIENTS))
     assert record["verdict"] == verdict, record["reason"]
 
 
@@ -88,7 +88,7 @@ def test_only_a_power_loss_leaves_the_connections_of_a_peer_open(flags, tmp_path
     schedule = tmp_path / "faults.json"
     schedule.write_text(json.dumps([{"family": family, "nodes": [1], "start_s": 0.5, "duration_s": 0.3}]))
 
-    run_harness(flags(text, f"--schedule={schedule}", "--duration=4"))
+    run_harness(flags(text, f"--schedule={schedule}", "--duration=4", *FEW_CLIENTS))
     assert "Address already in use" not in (tmp_path / "latest/nodes/1.log").read_text()
     assert (tmp_path / "latest/nodes/2.log").read_text() == f"{outcome}\n"
 
@@ -113,7 +113,7 @@ def test_volumes_scratch_files_and_files_have_variables(flags, tmp_path):
     more += 'files."/etc/$name" = "$id ${}id"\n'
     rest = SERVICE.split("\n", 2)[2].replace('"/relay_store"', '"$here/data-$id"')
 
-    record = run_harness(flags(more + rest, "--faults=none", "--lose-unsynced", "--duration=2"))
+    record = run_harness(flags(more + rest, "--faults=none", "--lose-unsynced", "--duration=2", *FEW_CLIENTS))
     assert (tmp_path / f"latest/nodes/1{tmp_path}/data-1/health").exists(), record["reason"]
     assert not (tmp_path / "data-1").exists()
     assert (tmp_path / "cache/2").read_text() == "2 $id"
@@ -122,8 +122,7 @@ def test_volumes_scratch_files_and_files_have_variables(flags, tmp_path):
 
 def test_warning_about_the_file_comes_first_and_stays_in_the_verdict_of_a_failed_start(flags):
     text = 'model = "set"\ncommand = "false"\nport = 1\nload = "true"\ncheck = "true"'
-    arguments = flags(text, "--faults=none", "--json")
-    done = subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, check=False)
+    done = run_command(["harness", "run", *flags(text, "--faults=none", "--json")])
     record = json.loads(done.stdout)
     assert record["verdict"] == "unknown"
     assert done.stderr.startswith("warning: in store.toml, line 1: `load` replaces")

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from telegraft.dev.sizes import sampled
-from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.checks.setup.other_runs import OtherRuns
 from telegraft.harness.cluster.machines import private_network
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_harness
 
 pytestmark = pytest.mark.long
 
@@ -61,14 +61,12 @@ def test_partition_between_nodes_that_share_their_files_is_untested(flags, tmp_p
     assert record["fault_outcomes"]["partition"]["untested"] == 1
 
 
-@pytest.mark.nightly
 def test_nodes_may_share_their_files_in_a_run_without_faults_between_them(flags):
     record = run_harness(flags("$here/data journal held", fault="pause"))
     assert record["verdict"] == "valid", record["reason"]
     assert "write the same data file" in record["warnings"][0]
 
 
-@pytest.mark.nightly
 def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their_file(flags, tmp_path):
     arguments = [flag for flag in flags("$here/data forgets journal", *SMOKE_TEST) if flag != "--seed=1"]
     with closing(OtherRuns(str(tmp_path / "store.toml"))) as other_run:
@@ -81,15 +79,16 @@ def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their
     assert first_doubt(json.loads(history.with_name("verdict.json").read_text()))["code"] == "data-file-of-other-run"
 
 
-@pytest.mark.nightly
-def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags):
-    record = run_harness(flags("$here/one node2-forgets", fault="partition"))
-    assert record["verdict"] == "invalid", record["reason"]
-    assert "write the same data file" in record["warnings"][0]
-
-    record = run_harness(flags("$here/two node2-forgets chatty", fault="partition"))
-    assert first_doubt(record)["code"] == "data-file-shared"
-    assert record["core"] == []
+@sampled("chatty")
+@pytest.mark.parametrize("quirk", ["", "chatty"])
+def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags, quirk):
+    record = run_harness(flags(f"$here/data node2-forgets {quirk}", fault="partition"))
+    if quirk:
+        assert first_doubt(record)["code"] == "data-file-shared"
+        assert record["core"] == []
+    else:
+        assert record["verdict"] == "invalid", record["reason"]
+        assert "write the same data file" in record["warnings"][0]
 
 
 def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path):
@@ -102,7 +101,6 @@ def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path
     assert '"0-1"' in (tmp_path / "runs/latest/history.jsonl").read_text(), "no file counts as outside"
 
 
-@pytest.mark.nightly
 def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp_path):
     record = run_harness(flags("data chatty socket ../s", fault="partition"))
     assert record["verdict"] == "invalid", record["reason"]  # they replicate nothing
@@ -110,7 +108,6 @@ def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp
     assert record["fault_outcomes"]["partition"]["untested"] == 1
 
 
-@pytest.mark.nightly
 def test_separate_servers_are_invalid_with_advice(flags):
     record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2"))
     assert record["verdict"] == "invalid", record["reason"]
@@ -132,34 +129,36 @@ def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, 
     assert f"{tmp_path}/data/journal" in warning
 
 
-@pytest.mark.nightly
-def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
-    doubt = first_doubt(run_harness(flags("data zero", *SMOKE_TEST)))
-    assert (doubt["code"], doubt["value"]) == ("new-key-has-value", "0")
+@sampled("forgets")
+@pytest.mark.parametrize("quirk", ["", "forgets"])
+def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags, quirk):
+    record = run_harness(flags(f"data zero {quirk}", *SMOKE_TEST))
+    if quirk:
+        assert record["verdict"] == "invalid", record["reason"]
+        assert "phantom" not in record["anomaly"]
+    else:
+        doubt = first_doubt(record)
+        assert (doubt["code"], doubt["value"]) == ("new-key-has-value", "0")
 
-    record = run_harness(flags("data zero forgets", *SMOKE_TEST))
-    assert record["verdict"] == "invalid", record["reason"]
-    assert "phantom" not in record["anomaly"]
 
-
-@pytest.mark.nightly
 def test_value_inside_an_object_is_no_phantom(flags):
     assert first_doubt(run_harness(flags("data wraps", *SMOKE_TEST)))["code"] == "value-wrapped"
 
 
-@pytest.mark.nightly
 def test_server_error_in_null_is_no_stale_read(flags):
     doubt = first_doubt(run_harness(flags("data busy", *SMOKE_TEST, rest=f"{HTTP}read.null = [404, 503]")))
     assert doubt == {"code": "error-taken-for-null", "status": 503}
 
 
-@pytest.mark.nightly
-def test_health_check_that_deletes_the_data_hides_only_later_violations(flags):
-    assert first_doubt(run_harness(flags("data resets", *SMOKE_TEST)))["code"] == "health-check-deletes"
-
-    record = run_harness(flags("data resets tires", *SMOKE_TEST))
-    assert record["verdict"] == "invalid", record["reason"]
-    assert "the health check deletes data" in record["problems"][0]
+@sampled("tires")
+@pytest.mark.parametrize("quirk", ["", "tires"])
+def test_health_check_that_deletes_the_data_hides_only_later_violations(flags, quirk):
+    record = run_harness(flags(f"data resets {quirk}", *SMOKE_TEST))
+    if quirk:
+        assert record["verdict"] == "invalid", record["reason"]
+        assert "the health check deletes data" in record["problems"][0]
+    else:
+        assert first_doubt(record)["code"] == "health-check-deletes"
 
 
 FIXED_HOST_CLIENT = """
@@ -172,20 +171,17 @@ for request in map(json.loads, sys.stdin):
 """
 
 
-def test_client_of_one_node_is_valid_with_a_warning(flags):
-    rest = python_client(FIXED_HOST_CLIENT)
-    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
-    assert record["verdict"] == "valid", record["reason"]
-    assert record["coded_warnings"] == [{"code": "nodes-not-asked", "nodes": [2]}]
+OWN_HOST_CHECK = "import os, socket; socket.create_connection((os.environ['HOST'], 8000)).close()"
 
 
-@pytest.mark.nightly
-def test_client_that_checks_its_host_may_send_all_requests_to_another(flags):
-    program = f"import os, socket; socket.create_connection((os.environ['HOST'], 8000)).close(){FIXED_HOST_CLIENT}"
-    rest = python_client(program)
-    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
+@sampled("checks")
+@pytest.mark.parametrize("opening", ["", OWN_HOST_CHECK], ids=["ignores-its-host", "checks-its-host"])
+def test_client_of_one_node_is_valid_with_a_warning(flags, opening):
+    rest = python_client(opening + FIXED_HOST_CLIENT)
+    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", *FEW_CLIENTS, rest=rest))
     assert record["verdict"] == "valid", record["reason"]
     assert "no request to node 2" in record["warnings"][0]
+    assert record["coded_warnings"] == [{"code": "nodes-not-asked", "nodes": [2]}]
 
 
 SHIFTING_CLIENT = """

@@ -2,20 +2,22 @@
 
 import json
 import shlex
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
 
 pytestmark = pytest.mark.long
 
 RUN = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).with_name("tiered_app.py"))])
 
 WORKERS = f'[tier.worker]\ncommand = "{RUN} worker"\nnodes = 2\nrestart = true'
+
+SHORT = ("--faults=none", "--duration=2", *FEW_CLIENTS)
 
 
 def application(app="", db="", more=""):
@@ -43,7 +45,6 @@ def saved_faults(record):
     return json.loads(Path(record["run_dir"], "schedule.json").read_text())["faults"]
 
 
-@pytest.mark.nightly
 def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links(flags):
     arguments = flags(application("retries"), "--duration=4", "--fault-duration=0.5..1.2")
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
@@ -60,63 +61,51 @@ def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links
     assert record["replay"].startswith("telegraft harness replay")
 
 
-@pytest.mark.nightly
 def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=16"))
+    record = run_harness(flags(application(more=WORKERS), "--duration=16", "--fail-fast", *FEW_CLIENTS))
     assert record["verdict"] == "valid", record["reason"]
     assert "left out" not in record["reason"]
+    assert "run-not-shortened" in [warning["code"] for warning in record["coded_warnings"]]  # the model is eventual
     assert record["restarts"]["worker1"] > 0
     logs = (tmp_path / "latest/nodes").glob("*.log")
     assert {log.stem for log in logs if "by SIGTERM" in log.read_text()} == {"1", "2", "worker1", "worker2"}
 
 
-@pytest.mark.nightly
 def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=3", "--rate=50"))
+    record = run_harness(flags(application(more=WORKERS), "--duration=3", "--rate=50", *FEW_CLIENTS))
     assert record["verdict"] == "valid", record["reason"]
     left_out = "warning: left out: kill of the top-level nodes, lost replies from db to "
     assert any(line.startswith(left_out) for line in record["headline"])
 
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "telegraft.impl",
-        *shlex.split(record["replay"])[1:],
-        "--json",
-        "--no-report",
-    ]
-    replayed = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+    replayed = json.loads(run_command([*shlex.split(record["replay"])[1:], "--json", "--no-report"]).stdout)
     assert saved_faults(replayed) == saved_faults(record)
 
 
-@pytest.mark.nightly
+@sampled("-invalid")
 @pytest.mark.parametrize(("db", "verdict"), [("syncs", "valid"), ("", "invalid")])
 def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
-    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4"]
+    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4", *FEW_CLIENTS]
     record = run_harness(flags(application(db=db), *options))
     assert record["verdict"] == verdict, record["reason"]
     assert verdict == "valid" or any(note.startswith("power loss of db at") for note in record["fault_notes"])
 
 
-@pytest.mark.nightly
+@sampled("does not stay up-queues-eventual-set")
 @pytest.mark.parametrize(("app", "model"), [("", "set"), ("queues", "set"), ("queues", "eventual-set")])
 @pytest.mark.parametrize(("restart", "words"), [("true", "does not stay up"), ("false", "restart = true")])
 def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, model, restart, words):
     worker = f"[tier.worker]\ncommand = \"sh -c 'echo no module; exit 1'\"\nrestart = {restart}"
-    record = run_harness(flags(application(app, more=worker), f"--model={model}", "--faults=none", "--duration=2"))
+    record = run_harness(flags(application(app, more=worker), f"--model={model}", *SHORT))
     assert codes(record)[:1] == ["node-crashed"], record["reason"]
     assert words in record["reason"]
     assert "no module" in record["reason"]
 
 
-@pytest.mark.nightly
 def test_faults_on_a_tier_that_nothing_uses_are_not_valid(flags):
     text = application(more='[tier.cache]\ncommand = "sleep 600"')
     assert codes(run_harness(flags(text, "--faults=kill", "--targets=cache", "--duration=2"))) == ["tiers-unused"]
 
 
-@pytest.mark.nightly
 def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
     more = ""
     for name in ("a", "b"):
@@ -124,34 +113,30 @@ def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
         save_image(tmp_path / f"{name}.tar", [{**programs("sh", "sleep"), "entry": entry}], Entrypoint=["/entry"])
         more += f'[tier.{name}]\nimage = "{name}.tar"\nnodes = 2\nvolumes = ["/data"]\nfiles."/own" = "$id $peers"\n'
 
-    record = run_harness(flags(application(more=more), "--faults=none", "--duration=2"))
+    record = run_harness(flags(application(more=more), *SHORT))
     assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
     assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
     assert "no traffic connects a or b" in record["reason"]
 
 
-@pytest.mark.nightly
 def test_run_without_faults_waits_for_a_tier_that_starts_slowly(flags):
     slow = f"[tier.late]\ncommand = \"sh -c 'sleep 5; exec {RUN} worker'\"\nrestart = true"
-    record = run_harness(flags(application(more=slow).replace("eventual-set", "set"), "--faults=none", "--duration=2"))
+    record = run_harness(flags(application(more=slow).replace("eventual-set", "set"), *SHORT))
     assert record["verdict"] == "valid", record["reason"]
 
 
-@pytest.mark.nightly
 def test_reads_that_return_one_page_are_not_lost_writes(flags):
     assert codes(run_harness(flags(application(db="pages"), "--faults=none", "--duration=2")))[0] == "reads-paged"
 
 
-@pytest.mark.nightly
 def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
     text = application(db="fragile", more="restart = true")
     assert run_harness(flags(text, "--faults=kill", "--targets=db", "--duration=2"))["anomaly"] == "failed-restart"
 
 
-@pytest.mark.nightly
 def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
     slow = f"[tier.worker]\ncommand = \"sh -c 'sleep 4; exec {RUN} worker'\"\nrestart = true"
-    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape")
+    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape", *FEW_CLIENTS)
     record = run_harness([flag for flag in arguments if flag != "--seed=1"])
     assert record["verdict"] == "valid", record["reason"]
     assert "left out: " in record["reason"]
@@ -165,10 +150,3 @@ def test_fail_fast_leaves_out_the_faults_after_a_duplicate_but_saves_them(flags)
     assert len(saved_faults(record)) == ended["planned"] == ended["left_out"] + sum(record["faults"].values())
     assert ended["left_out"] > 0
     assert "fail_fast" not in json.loads(Path(record["run_dir"], "params.json").read_text())
-
-
-@pytest.mark.nightly
-def test_fail_fast_with_an_eventual_model_runs_to_its_end_and_says_so(flags):
-    record = run_harness(flags(application(), "--fail-fast", "--faults=none", "--duration=4"))
-    assert record["verdict"] == "valid", record["reason"]
-    assert "run-not-shortened" in [warning["code"] for warning in record["coded_warnings"]]

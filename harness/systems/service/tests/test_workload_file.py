@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from telegraft.harness.campaign.versions import differences, versions
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.service.replies import typed_reply
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command
 
 WORKLOAD = """from linearizability.models.register import Register
 from telegraft.harness.systems import Request, Workload
@@ -82,15 +82,12 @@ def test_a_worker_with_another_workload_differs(service):
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 def test_a_run_is_replayed_with_the_workload_and_the_model_of_another_checkout(service, tmp_path):
-    def exit_code(folder, words):
-        return subprocess.run(
-            [sys.executable, "-P", "-m", "telegraft.impl", "harness", *words.split()], cwd=folder
-        ).returncode
+    def exit_code(folder, words, *more):
+        return run_command(["harness", *words.split(), *more], cwd=folder).returncode
 
     first = Path(service()).parent
-    assert exit_code(first, "run --system app.toml --nodes 1 --faults none --duration 2 --seed 1") == 0
+    assert exit_code(first, "run --system app.toml --nodes 1 --faults none --duration 2 --seed 1", *FEW_CLIENTS) == 0
 
     second = shutil.move(first, tmp_path / "other")
     (second / "notes.py").write_text(
