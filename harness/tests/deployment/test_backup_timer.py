@@ -67,7 +67,6 @@ class Machine:
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 def test_unit_takes_a_restorable_backup_and_deletes_old_ones_only_then(tmp_path):
     machine = Machine(tmp_path / "machine")
     with single_node(tmp_path) as node:

@@ -17,9 +17,10 @@ SCHEDULE = [{"family": "kill", "target": "follower", "start_s": 3, "duration_s":
 OPTIONS = {"pysyncobj": ["--option", "compact-entries=1000000"]}
 """A busy machine may depose the leader anyway, and PySyncObj can then lose writes if it sends a snapshot."""
 
+OTHER_SYSTEMS = [pytest.param(name, marks=pytest.mark.external) for name in registry.BUILT_IN if name != "chat"]
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("name", registry.BUILT_IN)
+
+@pytest.mark.parametrize("name", [pytest.param("chat", marks=pytest.mark.long), *OTHER_SYSTEMS])
 def test_cluster_starts_and_survives_the_kill_of_a_node(name):
     if missing := registry.load(name)().missing():
         pytest.skip(missing)

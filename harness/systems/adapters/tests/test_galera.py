@@ -79,11 +79,13 @@ def test_a_transfer_writes_nothing_outside_the_data_directory(tmp_path):
     assert not (tmp_path / "outside").exists()
 
 
+@pytest.mark.long
 def test_a_server_rejoins_after_an_interrupted_transfer_without_a_second_bootstrap():
     flags = ["--wsrep-new-cluster", "--wsrep-recover", "--wsrep-start-position=group:7"]
     assert start("Will never receive state", bootstraps=True) == (9, flags)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log", ["Assertion failure", "state transfer interrupted\nShifting JOINED -> SYNCED\n"])
 def test_any_other_exit_of_the_server_is_passed_on(log):
     assert start(log) == (6, ["--wsrep-recover", "--wsrep-start-position=group:7"])

@@ -4,7 +4,6 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -12,6 +11,7 @@ import trio
 from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.adapter_calls import SystemClient, call_adapter
+from telegraft.harness.systems.adapters import nats
 from telegraft.harness.systems.adapters.nats import Nats, _loop
 
 PATIENCE_S = 240
@@ -53,13 +53,13 @@ async def read_before_and_after_a_power_loss(folder, sync_always):
 
 
 def test_a_call_that_fails_after_its_timeout_prints_only_unexpected_errors(caplog, monkeypatch):
-    monkeypatch.setitem(sys.modules, "nats.errors", SimpleNamespace(Error=ConnectionError))  # nats-py is optional
+    monkeypatch.setitem(vars(nats), "Error", ConnectionError)  # setattr would load nats-py, which is optional
     for error in (ConnectionResetError, KeyError):
         _loop().create_future().set_exception(error())
     assert [record.exc_info[0] for record in caplog.records] == [KeyError]
 
 
-@pytest.mark.long
+@pytest.mark.external
 @pytest.mark.skipif(bool(Nats().missing()), reason=Nats().missing())
 @pytest.mark.parametrize(("sync_always", "kept"), [("false", "[]"), ("true", "[1, 2]")])
 def test_power_loss_of_all_nats_nodes_gives_the_expected_verdict(sync_always, kept, tmp_path):

@@ -97,6 +97,7 @@ async def only_node(system, directory):
         await process.wait()
 
 
+@pytest.mark.external
 @needs_library
 async def test_the_options_reach_the_library_and_the_data_survives_a_kill(tmp_path):
     system, snapshot = PySyncObj("set", {"compact-entries": "2", "state-kib": "64"}), tmp_path / "snapshot"
@@ -110,7 +111,7 @@ async def test_the_options_reach_the_library_and_the_data_survives_a_kill(tmp_pa
         assert (await system.ask(connection, "read", "k", None))[:1] == [0]  # the library can lose the later ones
 
 
-@pytest.mark.long
+@pytest.mark.external
 @needs_library
 def test_short_pysyncobj_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "pysyncobj", "--faults", "none", "--duration", "3", "--seed", "1", "--out", str(tmp_path)]

@@ -122,7 +122,7 @@ def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harne
     assert 'port("n1") -> 9001;\nport("n2") -> 9002.' in (tmp_path / "tested_ports.erl").read_text()
 
 
-@pytest.mark.long
+@pytest.mark.external
 @pytest.mark.skipif(bool(RabbitMQ().missing()), reason=RabbitMQ().missing())
 def test_short_rabbitmq_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "rabbitmq", "--faults", "none", "--duration", "3", "--out", str(tmp_path), "--no-report"]

@@ -96,7 +96,7 @@ def with_new_tables(server, model, value_bytes=0):
     return system, site
 
 
-@pytest.mark.long
+@pytest.mark.external
 @pytest.mark.parametrize("value_bytes", [0, sql.MAX_VALUE_BYTES])
 @pytest.mark.parametrize("model", EXCHANGES)
 def test_replies_follow_the_model_at_any_value_size(server, model, value_bytes):
@@ -106,7 +106,7 @@ def test_replies_follow_the_model_at_any_value_size(server, model, value_bytes):
             assert system.ask(connection, f, "k", deepcopy(value)) == reply
 
 
-@pytest.mark.long
+@pytest.mark.external
 def test_a_transaction_that_cannot_get_a_lock_is_not_done_and_leaves_nothing(server):
     system, site = with_new_tables(server, "list-append")
     with closing(system.connect(site)) as holder, closing(system.connect(site)) as blocked:
@@ -119,7 +119,7 @@ def test_a_transaction_that_cannot_get_a_lock_is_not_done_and_leaves_nothing(ser
         assert system.ask(reader, "txn", None, [["r", "other", None]]) == [["r", "other", []]]
 
 
-@pytest.mark.long
+@pytest.mark.external
 @pytest.mark.parametrize(("f", "value", "last"), [("write", 1, "INSERT"), ("txn", [["append", "k", 1]], "COMMIT")])
 def test_a_lost_reply_to_the_committing_statement_is_an_unknown_outcome(server, f, value, last, monkeypatch):
     system, site = with_new_tables(server, "list-append")
@@ -137,7 +137,7 @@ def test_a_lost_reply_to_the_committing_statement_is_an_unknown_outcome(server, 
             system.ask(connection, f, "k", value)
 
 
-@pytest.mark.long
+@pytest.mark.external
 def test_chosen_settings_reach_the_server(server):
     adapter, site = server
     query = "SELECT @@max_connections" if adapter.name == "mariadb" else "SHOW max_connections"
@@ -151,6 +151,7 @@ def test_a_malformed_option_is_rejected(name, chosen):
     assert load(name)("list-append", chosen).missing().startswith("invalid --option")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("version", "setting"), [("10.6", "wal_keep_segments"), ("13.2", "wal_keep_size")])
 def test_postgresql_gets_the_settings_of_the_version_on_the_path(version, setting, tmp_path, monkeypatch):
     program = tmp_path / "postgres"
