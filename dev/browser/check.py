@@ -5,7 +5,7 @@
     python -m telegraft.dev.browser.check --seeds 1..50    random sessions, checked against the specification
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown. It needs Chromium (Debian: `apt install chromium`) and Playwright,
-which `make test-browser` installs.
+from the extra `browser`.
 """
 
 import argparse

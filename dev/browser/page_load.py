@@ -2,7 +2,7 @@
 
 Run it with ``python -m telegraft.dev.browser.page_load``.
 
-It exits with 1 if a median misses its target. It needs Chromium and Playwright, as ``make test-browser`` does.
+It exits with 1 if a median misses its target. It needs Chromium and Playwright, as ``check`` does.
 """
 
 import json

@@ -14,6 +14,7 @@ ADD_POLICY = """(content) => {
   const policy = { httpEquiv: "Content-Security-Policy", content };
   document.head.append(Object.assign(document.createElement("meta"), policy));
 }"""
+POLL_MS = 50
 FAULT = "kill -9 of <b>node 1</b>"
 TEXT = "a <b>bold</b> one & https://example.org/?a=1"
 
@@ -51,6 +52,14 @@ def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Sc
     page.wait_for_selector("text=Create an account")
     screenshot(page, "log_in")
     page.close()
+
+
+def wait_until_at_end(user: User) -> None:
+    for _ in range(WAIT_MS // POLL_MS):
+        if user.hidden_px() <= 5:
+            return
+        user.page.wait_for_timeout(POLL_MS)
+    raise AssertionError(f"the last messages stay hidden from {user.name}")
 
 
 def run_scenario(browser: Any, nodes: Nodes, screenshot: Screenshot) -> tuple[list[str], list[str]]:
@@ -97,8 +106,7 @@ def run_scenario(browser: Any, nodes: Nodes, screenshot: Screenshot) -> tuple[li
     bob.page.click(".quote")
     bob.page.wait_for_selector("article:has-text('I read you'):focus")
     bob.page.set_viewport_size({"width": 390, "height": 400})  # as if a keyboard had opened
-    while bob.hidden_px() > 5:
-        bob.page.wait_for_timeout(50)
+    wait_until_at_end(bob)
     bob.page.set_viewport_size({"width": 390, "height": 800})
     screenshot(ann.page, "chat")
     ann.page.click("header >> [aria-label=Members]")

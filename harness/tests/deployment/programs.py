@@ -11,7 +11,6 @@ DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 
 SOURCES = {
     "buildah": "apt install buildah",
-    "chromium": "apt install chromium",
     "curl": "apt install curl",
     "debootstrap": "apt install debootstrap debian-archive-keyring",
     "docker-compose": "micromamba install -c conda-forge docker-compose",

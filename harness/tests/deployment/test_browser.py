@@ -2,8 +2,8 @@
 
 import pytest
 
+from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, nginx
-from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.external
 
@@ -20,15 +20,12 @@ SEND_OVER_SOCKET = """() => new Promise((resolve, reject) => {
 @pytest.fixture
 def page():
     """A browser tab that records its requests' URLs, and the console's complaints about the policy."""
-    executable = program("chromium")
-    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=executable)
+    with chromium() as browser:
         page = browser.new_page(ignore_https_errors=True)
         page.urls, page.violations = [], []
         page.on("request", lambda request: page.urls.append(request.url))
         page.on("console", lambda line: "Content Security Policy" in line.text and page.violations.append(line.text))
         yield page
-        browser.close()
 
 
 def register_and_create_chat(page):

@@ -8,8 +8,8 @@ import pytest
 
 from telegraft.dev.browser.user import SIZES
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
+from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
-from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.external
 
@@ -134,14 +134,13 @@ class Team:
 
 @pytest.fixture(scope="module")
 def shared_team(tmp_path_factory):
-    executable = program("chromium")
     with (
-        pytest.importorskip("playwright.sync_api").sync_playwright() as playwright,
+        chromium() as browser,
         Nodes(tmp_path_factory.mktemp("nodes")).run() as nodes,
         httpx2.Client(trust_env=False, timeout=30) as http,
     ):
         nodes.open_registration()
-        yield Team(nodes.urls[0], http, playwright.chromium.launch(executable_path=executable))
+        yield Team(nodes.urls[0], http, browser)
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import httpx2
 import pytest
 
 from telegraft.dev.browser.user import RECORD_NOTIFICATIONS
+from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes
-from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.external
 
@@ -37,13 +37,10 @@ def register(url, username):
 
 @pytest.fixture
 def context():
-    executable = program("chromium")
-    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=executable)
+    with chromium() as browser:
         context = browser.new_context(permissions=["notifications"])
         context.set_default_timeout(WAIT_MS)
         yield context
-        browser.close()
 
 
 def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_path):

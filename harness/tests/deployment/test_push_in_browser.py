@@ -16,9 +16,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from telegraft.dev.browser.user import OFFLINE_FLAGS, WAIT_MS
+from telegraft.dev.browser.user import WAIT_MS
+from telegraft.harness.tests.deployment.chromium import chromium_with_profile
 from telegraft.harness.tests.deployment.nginx import wait_until
-from telegraft.harness.tests.deployment.programs import program
 from telegraft.harness.tests.deployment.single_node import single_node
 from telegraft.impl.cli.push_key import create_key
 
@@ -154,23 +154,17 @@ def service():
 
 @pytest.fixture
 def device(service, tmp_path):
-    executable = program("chromium")
     create_key(tmp_path / "push.pem")
     options = {"push_key_file": "push.pem", "push_contact": "mailto:ops@example.org", "push_hosts": [service.url]}
     with (
-        pytest.importorskip("playwright.sync_api").sync_playwright() as playwright,
+        # A private window cannot install an app.
+        chromium_with_profile(tmp_path / "profile", permissions=["notifications"]) as context,
         single_node(tmp_path, **options) as node,
     ):
         node.open_registration()
-
-        # Any other context is a private window, which cannot install an app.
-        context = playwright.chromium.launch_persistent_context(
-            tmp_path / "profile", executable_path=executable, args=OFFLINE_FLAGS, permissions=["notifications"]
-        )
         context.set_default_timeout(WAIT_MS)
         context.add_init_script(PUSH_MANAGER % json.dumps(service.subscription()))
         yield Device(context, node)
-        context.close()
 
 
 def test_an_installable_app_shows_every_push_and_alerts_once_per_message(device, service):

@@ -12,7 +12,7 @@ import trio
 
 from telegraft.harness.chat.registration import claim_secret
 from telegraft.harness.cluster.network.ports import free_ports
-from telegraft.harness.tests.deployment.programs import program
+from telegraft.harness.tests.deployment.chromium import chromium, chromium_or_skip
 
 pytestmark = pytest.mark.external
 
@@ -38,8 +38,8 @@ def start(stack, config):
 
 
 def test_an_open_page_shows_the_messages_of_the_recovered_cluster(tmp_path):
-    playwright = pytest.importorskip("playwright.sync_api")
-    chromium, ports, configs = program("chromium"), free_ports(2 * len(NODES)), {}
+    chromium_or_skip()
+    ports, configs = free_ports(2 * len(NODES)), {}
     urls = {node: f"http://127.0.0.1:{ports[node - 1]}" for node in NODES}
     peers = {node: f"127.0.0.1:{ports[node + 2]}" for node in NODES}
     for node in NODES:
@@ -73,8 +73,7 @@ def test_an_open_page_shows_the_messages_of_the_recovered_cluster(tmp_path):
         chat = call("POST", "/v1/chats", {"name": "tea"})["chat_id"]
         say("kept")
 
-        browser = stack.enter_context(playwright.sync_playwright()).chromium.launch(executable_path=chromium)
-        stack.callback(browser.close)
+        browser = stack.enter_context(chromium())
         page, errors = browser.new_page(), []
         page.on("pageerror", lambda error: errors.append(error))
         page.goto(f"{urls[1]}/#{chat}")

@@ -1,14 +1,20 @@
-"""The links, the timeline and the copy buttons in the pages of runs, campaigns and counterexamples."""
+"""The links and the controls in the pages of runs, campaigns, histories and counterexamples."""
 
 import shlex
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 from typer.testing import CliRunner
+lazy from playwright.sync_api import expect
 
+from linearizability.report.tests.fixtures import STALE_LOG, history, page_of
+from telegraft.dev.browser.user import WAIT_MS
+from telegraft.dev.sizes import sized
 from telegraft.harness.campaign.real import report as campaign_report
 from telegraft.harness.campaign.real.tests.fake_system import FakeSystem
 from telegraft.harness.report.page import write_report
+from telegraft.harness.report.tests.fixtures import everything
 from telegraft.harness.report.tests.test_true_pages import run_with_image
 from telegraft.harness.tests.command_process import telegraft
 from telegraft.harness.tests.deployment.chromium import chromium
@@ -20,23 +26,81 @@ pytestmark = pytest.mark.external
 
 DBM = shlex.quote(str(Path(__file__).resolve().parents[3] / "docs/examples/stores/dbm.toml"))
 
+AFTER_PAINTING = "new Promise((painted) => requestAnimationFrame(() => requestAnimationFrame(painted)))"
+
 
 @pytest.fixture(scope="module")
 def browser():
     with chromium() as started:
+        expect.set_options(timeout=WAIT_MS)
         yield started
 
 
-@pytest.fixture(params=[390, 1400])
+@pytest.fixture(params=sized([1400], [390, 1400]))
 def page(browser, request):
     errors = []
     with browser.new_context(viewport={"width": request.param, "height": 900}) as context:
         context.grant_permissions(["clipboard-read", "clipboard-write"])
+        context.set_default_timeout(WAIT_MS)
         opened = context.new_page()
         opened.on("pageerror", lambda error: errors.append(error))
+        opened.on("console", lambda line: line.type == "error" and errors.append(line.text))
         yield opened
         assert opened.evaluate("document.documentElement.scrollWidth") <= request.param
     assert not errors
+
+
+def picture_of_lanes(page):
+    page.evaluate(AFTER_PAINTING)
+    return crc32(page.locator("#lanes").evaluate("(canvas) => canvas.toDataURL()").encode())
+
+
+def use_timeline(page, query, index):
+    """Use each control of the timeline. The query must match only the operation with this index."""
+    whole = picture_of_lanes(page)
+    picture = whole
+    for button in ("#zoom-in", "#zoom-out", "#zoom-in", "#to-core", "#zoom-in", "#zoom-all"):
+        page.click(button)
+        before, picture = picture, picture_of_lanes(page)
+        assert picture != before, button
+    assert picture == whole
+
+    for select in ("#axis", "#filter-lane"):
+        page.select_option(select, index=1)
+        assert picture_of_lanes(page) != whole, select
+        page.select_option(select, index=0)
+        assert picture_of_lanes(page) == whole, select
+
+    page.fill("#search", query)
+    page.press("#search", "Enter")
+    expect(page.locator("#matches")).to_have_text("1 of 1 found")
+    expect(page.locator("#pinned .head")).to_contain_text(f"#{index} ·")
+    page.keyboard.press("Escape")
+    expect(page.locator("#pinned")).to_be_hidden()
+
+    page.locator("[data-filter=outcome] label").first.click()
+    expect(page.locator("#matches")).to_have_text("0 found")
+
+
+def copied_text(page, element_id):
+    page.click(f"[data-copies={element_id}]")
+    page.get_by_role("button", name="copied").wait_for()
+    return page.evaluate("navigator.clipboard.readText()")
+
+
+@pytest.mark.external(in_gate=True)
+def test_the_controls_of_the_report_of_a_run_work(page, tmp_path):
+    page.goto(write_report(everything(tmp_path, "invalid")).as_uri())
+    use_timeline(page, "more", index=8)
+    assert copied_text(page, "replay") == "hello"
+
+
+@pytest.mark.external(in_gate=True)
+def test_the_controls_of_the_report_of_a_history_work(page, tmp_path):
+    file = tmp_path / "report.html"
+    file.write_text(page_of("log", history(STALE_LOG)), "utf-8")
+    page.goto(file.as_uri())
+    use_timeline(page, "read", index=4)
 
 
 def test_a_failed_seed_of_a_moved_campaign_leads_to_the_timeline_of_its_crash(page, tmp_path):
@@ -52,16 +116,25 @@ def test_a_failed_seed_of_a_moved_campaign_leads_to_the_timeline_of_its_crash(pa
     assert "the run until the crash" in page.inner_text("#timeline")
 
 
-def test_the_button_of_a_counterexample_copies_its_command(page, tmp_path):
+@pytest.mark.external(in_gate=True)
+def test_the_controls_of_a_counterexample_work(page, tmp_path):
     (tmp_path / "tank.py").write_text(TANK)
     file = tmp_path / "page.html"
     options = ["--constants", "Size(3)", "--jobs", "1", "--html", str(file)]
     CliRunner().invoke(build(), ["model", "check", str(tmp_path / "tank.py"), *options])
 
     page.goto(file.as_uri())
-    page.click("[data-copies=command]")
-    page.get_by_role("button", name="copied").wait_for()
-    assert page.evaluate("navigator.clipboard.readText()") == command_of(file).removeprefix("\n")
+    shown = page.locator("article.step:visible")
+    for control, step in (("#first", 0), ("#next", 1), ("#last", 2), ("#back", 1)):
+        page.click(control)
+        expect(page.locator("#position")).to_have_text(f"step {step} of 2")
+        expect(shown).to_have_id(f"step-{step}")
+    page.keyboard.press("ArrowLeft")
+    expect(shown).to_have_id("step-0")
+
+    page.check("#all")
+    expect(shown).to_have_count(3)
+    assert copied_text(page, "command") == command_of(file).removeprefix("\n")
 
 
 @pytest.mark.parametrize(

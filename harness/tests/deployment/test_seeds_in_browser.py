@@ -6,7 +6,8 @@ import pytest
 
 from telegraft.dev.browser.check import main
 from telegraft.dev.browser.patches import BUGS
-from telegraft.harness.tests.deployment.programs import program
+from telegraft.dev.sizes import sized
+from telegraft.harness.tests.deployment.chromium import chromium_or_skip
 
 pytestmark = pytest.mark.external
 
@@ -25,16 +26,16 @@ FINDINGS = {
 
 @pytest.fixture(autouse=True)
 def chromium():
-    program("chromium")
-    pytest.importorskip("playwright.sync_api")
+    chromium_or_skip()
 
 
-def test_the_seeds_that_find_the_bugs_are_valid_without_them(capsys):
-    code = main(["--seeds", "1..4"])
+def test_sessions_are_valid_without_a_bug_also_with_the_seeds_that_find_the_bugs(capsys):
+    last = sized(5, 30)
+    code = main(["--seeds", f"1..{last}", "--keep-going"])
     output = capsys.readouterr().out
     assert code == 0, output
-    assert "4 kill" in output
-    assert re.search(r"\d messages marked read, \d+ notifications, 40 pages", output)
+    assert f"{last} kill" in output
+    assert re.search(rf"\d messages marked read, \d+ notifications, {10 * last} pages", output)
 
 
 @pytest.mark.parametrize("bug", BUGS)
