@@ -21,7 +21,7 @@ MAX_COLUMNS = 280
 CLOSING_LINES = 2
 """After logging an error, a program may print this many lines, such as that it stops."""
 
-NUMBER = re.compile(r"\w*\d\w*")
+NUMBER = re.compile(r"\b\w*\d\w*")  # without the boundary, a long word would take quadratic time
 
 NAMED = re.compile(r"\w(Exception|Error)( \[\w+\])?(:|$)|\b(?i:panic|panicked|fatal)\b|^Caused by: ")
 ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
