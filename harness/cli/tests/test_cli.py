@@ -195,8 +195,8 @@ def test_a_mistake_in_the_options_of_a_run_is_named(line, message):
 @pytest.mark.parametrize(
     ("words", "function"),
     [
-        ("run --seeds 3 --nodes 5", "telegraft.harness.campaign.real.execution.execute_campaign"),
-        ("simulate --seeds 3", "telegraft.harness.simulation.campaign.execution.simulate"),
+        ("run --seeds 3 --nodes 5", "telegraft.harness.cli.run.execute_campaign"),
+        ("simulate --seeds 3", "telegraft.harness.cli.simulate.simulate"),
     ],
 )
 def test_a_campaign_is_named_after_its_arguments(words: str, function: str, monkeypatch: pytest.MonkeyPatch) -> None:
