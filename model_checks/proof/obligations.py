@@ -75,7 +75,8 @@ def _require_complete_protocol() -> None:
     """Refuse to skip an action, which the refinement could still take, or a theorem, which would look proved."""
     for module, remedy in ((actions, "list it in ACTIONS"), (theorems, "decorate it with @fact")):
         for name, function in inspect.getmembers(module, inspect.isfunction):
-            if function.__module__ == module.__name__ and function not in actions.ACTIONS:
+            is_own = function.__module__ == module.__name__ and function is not module.__annotate__
+            if is_own and function not in actions.ACTIONS:
                 raise Untranslatable(f"{module.__name__}.{name} is left out of the proof; {remedy}")
 
 
