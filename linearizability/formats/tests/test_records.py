@@ -15,7 +15,6 @@ from linearizability.limits import gc_paused
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, LOGS
-from telegraft.dev.sizes import sized
 
 VALUES = [None, 0, -7, 2.5, True, "a b", 'é\t"]', [], [1, [2, None]], {"key": "k", "value": [1]}]
 TIMED = [layout for layout in LAYOUTS if layout not in LOGS]
@@ -79,7 +78,7 @@ def random_records(rng: random.Random, numbers: list[str]) -> list[dict[str, Any
 @pytest.mark.parametrize("numbers", [[], ["index"], ["time"], ["index", "time"]], ids=str)
 def test_the_same_records_give_the_same_history(numbers: list[str], tmp_path: Path) -> None:
     refused = 0
-    for seed in range(sized(30, 60)):
+    for seed in range(60):
         records = random_records(random.Random(f"records {numbers} {seed}"), numbers)
         found: list[History | str] = []
         for layout in TIMED if numbers else LAYOUTS:
@@ -89,7 +88,7 @@ def test_the_same_records_give_the_same_history(numbers: list[str], tmp_path: Pa
                 found.append(error.advice)
         assert found == [found[0]] * len(found), seed
         refused += isinstance(found[0], str)
-    assert 0 < refused < sized(8, 15)
+    assert 0 < refused < 15
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

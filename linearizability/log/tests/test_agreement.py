@@ -68,7 +68,7 @@ def _is_first(model: Log, seed: int, operations: list[Operation], offending: Ope
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", seed_ranges(800), ids=str)
+@pytest.mark.parametrize("seeds", seed_ranges(1_500), ids=str)
 def test_the_log_check_agrees_with_the_search_and_brute_force(seeds: range) -> None:
     seen = compare(seeds)
     assert seen["valid"] > len(seeds) // 3

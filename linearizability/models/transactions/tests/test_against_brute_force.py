@@ -90,7 +90,7 @@ def test_histories_match_brute_force(name: str, part: int) -> None:
     def seeds(count: int) -> range:
         return range(count * part, count * (part + 1))
 
-    seen = compare(name, map(small_history, seeds(sized(300, 9_000))))
+    seen = compare(name, map(small_history, seeds(sized(400, 9_000))))
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
 
@@ -109,7 +109,7 @@ def test_histories_match_brute_force(name: str, part: int) -> None:
 @pytest.mark.parametrize("name", KINDS)
 def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())
-    assert compare(name, map(small_history, range(600, sized(640, 750))))["G2-item"] > 0
+    assert compare(name, map(small_history, range(600, 750)))["G2-item"] > 0
 
 
 @pytest.mark.long
