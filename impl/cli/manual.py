@@ -29,12 +29,15 @@ def pages() -> dict[str, Path]:
 
 def linked_files() -> dict[str, Path]:
     """Return the files outside the manual that it links to, directly or through another page, by the link."""
+    linking = (*FOLDER.rglob("*.md"), FOLDER.with_name(f"{INDEX}.md"))
+    links = [(page.parent, link) for page in linking for link in LINK.findall(page.read_text(encoding="utf-8"))]
+    manual = FOLDER.resolve()
+
     files = {}
-    for page in (*FOLDER.rglob("*.md"), FOLDER.with_name(f"{INDEX}.md")):
-        for link in LINK.findall(page.read_text(encoding="utf-8")):
-            file = (page.parent / link).resolve()
-            if file.is_file() and not file.is_relative_to(FOLDER.resolve()):
-                files[link] = file
+    for folder, link in dict.fromkeys(links):
+        file = (folder / link).resolve()
+        if not file.is_relative_to(manual) and file.is_file():
+            files[link] = file
     return files
 
 

@@ -311,7 +311,7 @@ def end_of_data(data: bytes, start: int) -> int:
     end = len(data)
     while end > start:
         block = max(start, end - len(_ZEROS))
-        if data[block:end] != _ZEROS[: end - block]:
+        if not data.startswith(_ZEROS[: end - block], block):  # unlike a slice of the data, this copies nothing
             return block + len(data[block:end].rstrip(b"\0"))
         end = block
     return start

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import pytest
 import trio
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.workloads.websocket_client import Socket
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.impl.api import openapi
@@ -47,8 +48,9 @@ from telegraft.impl.runtime import event_loop, steps
 from telegraft.impl.runtime.config import NodeConfig, parse_address
 from telegraft.impl.runtime.limits import Limits
 
-SIZES = (260, 2600)
-"""The smaller one fills a page, and exceeds the steps of ``LIMITS``."""
+SIZES = (260, sized(1300, 2600))
+"""The smaller one fills a page, and exceeds the steps of ``LIMITS``. At the larger one, one call per item exceeds
+``GROWTH`` and ``NOISE``."""
 
 LIMITS = Limits(
     request_timeout_s=60.0,

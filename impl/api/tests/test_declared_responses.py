@@ -15,6 +15,7 @@ UNKNOWN = 999
 ON_CHAT = [operation for operation in OPERATIONS if "{chat}" in operation.path]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("operation", ON_CHAT, ids=lambda operation: operation.endpoint)
 async def test_route_of_a_chat_declares_its_responses_and_its_kinds_of_messages(operation):
     api = InMemoryApi()

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import MoveMarker, Send, SendAbout, WriteInSession
 from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
@@ -149,7 +150,7 @@ def events_of(machine):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(sized(2, 8)))
 def test_mixed_entries_equal_sequential_writes_despite_rollbacks_and_tiny_caches(seed):
     random = Random(seed)
     sequential = Sequential(random)

@@ -14,6 +14,9 @@ from telegraft.impl.storage.initialization import format_directory
 
 MEMBERS = (1, 2, 3)
 
+SEGMENT_BYTES = 64 * 1024
+"""Each command reads whole segments, and large ones need a reserve of random bytes."""
+
 
 def entry(index, name):
     return Entry(index, 3, encode_command(CreateUser(f"t-{name}", name, proposed_id=index * 1000 << 22)))
@@ -38,7 +41,11 @@ def config(tmp_path, node_id, cluster="after"):
 def stopped_follower(tmp_path, cluster="old", *, stored=5, applied=2, node_id=1):
     at = config(tmp_path, node_id, cluster)
     format_directory(
-        RealDisk(), at.data_dir, Identity(cluster, node_id), Base(configuration=initial_configuration(MEMBERS))
+        RealDisk(),
+        at.data_dir,
+        Identity(cluster, node_id),
+        Base(configuration=initial_configuration(MEMBERS)),
+        segment_bytes=SEGMENT_BYTES,
     )
     entries = [entry(index, f"user-{index}") for index in range(1, 6)]
     with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:

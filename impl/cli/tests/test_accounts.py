@@ -189,6 +189,7 @@ def test_a_reset_code_sets_a_password_once(auth, monkeypatch):
     assert auth("log-in", "bob", typed=NEW).startswith("tgs_")
 
 
+@pytest.mark.long
 def test_request_for_a_claim_is_withdrawn_if_no_node_answers(tmp_path):
     command = ["auth", "new-claim", str(tmp_path), "--deadline", "1"]
     assert CliRunner().invoke(app, command).exit_code == 2  # not a data directory

@@ -16,6 +16,7 @@ from telegraft.impl.chat.out_of_process import server
 from telegraft.impl.cli import app as cli
 from telegraft.impl.cli.app import app
 from telegraft.impl.cli.cluster import members
+from telegraft.impl.cli.tests.entry_point import fresh_main
 from telegraft.impl.client.tests.threaded import threaded_nodes
 from telegraft.impl.runtime.processes import shutdown
 
@@ -48,7 +49,7 @@ def strange(monkeypatch):
     monkeypatch.setitem(sys.modules, "strange", SimpleNamespace(register=register))
     ours = importlib.metadata.entry_points(group=cli.COMMANDS_GROUP)
     found = [*ours, importlib.metadata.EntryPoint("strange", "strange:register", cli.COMMANDS_GROUP)]
-    monkeypatch.setattr(importlib.metadata, "entry_points", lambda group: found)
+    monkeypatch.setattr(cli, "importlib", SimpleNamespace(metadata=SimpleNamespace(entry_points=lambda group: found)))
     app = typer.Typer()
     app.callback()(lambda: None)
     monkeypatch.setattr(cli, "app", app)
@@ -78,8 +79,9 @@ class Interrupted:
 def test_ctrl_c_while_the_command_is_imported_ends_it_without_a_traceback(monkeypatch):
     monkeypatch.setitem(sys.modules, "telegraft.impl.cli.app", Interrupted())
     monkeypatch.delattr("telegraft.impl.cli.app")
+    main = fresh_main()
     with pytest.raises(SystemExit) as ended:
-        entry.main()
+        main()
     assert ended.value.code == entry.EXIT_INTERRUPTED == 130
 
 

@@ -10,6 +10,7 @@ from telegraft.impl import __main__ as entry
 from telegraft.impl.cli import app
 from telegraft.impl.cli.cluster import members
 from telegraft.impl.cli.node import node_process
+from telegraft.impl.cli.tests.entry_point import fresh_main
 
 
 class Panic(BaseException):
@@ -55,7 +56,7 @@ def test_a_crash_of_a_node_is_unknown(monkeypatch):
 def test_a_failed_import_is_unknown(monkeypatch):
     monkeypatch.setitem(sys.modules, "telegraft.impl.cli.app", None)
     monkeypatch.delattr("telegraft.impl.cli.app")
-    assert exit_code(monkeypatch, entry.main, "verify") == 3
+    assert exit_code(monkeypatch, fresh_main(), "--help") == 3
 
 
 def test_a_failed_import_of_the_checker_is_unknown(monkeypatch):

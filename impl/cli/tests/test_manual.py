@@ -15,6 +15,7 @@ def manual(*arguments):
     return CliRunner().invoke(app, ["manual", *arguments])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "file"),
     [

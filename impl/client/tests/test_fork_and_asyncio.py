@@ -14,6 +14,7 @@ from telegraft.impl.client.tests.forking import FORK_WARNING, in_child, open_str
 from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT
 
 
+@pytest.mark.long
 @pytest.mark.filterwarnings(FORK_WARNING)
 def test_forked_children_share_no_transaction_id_or_connection(nodes):
     def child():

@@ -190,12 +190,21 @@ async def schedules_with(fault, program):
     return [Schedule(fault, at) for at in possible]
 
 
+@sampled("subscription-1", "gap-1", "chat-1", "-11")
 @pytest.mark.parametrize("burst", [1, 11])
 async def test_write_at_any_point_is_neither_lost_nor_repeated(program, burst, autojump_clock):
     for at in range(len(await play(program, Schedule()))):
         await play(program, Schedule(writes_at=[at], burst=burst))
 
 
+@sampled(
+    "-crash",
+    *("short gap-", "send-"),
+    *("live subscription-silence", "file-silence", "export-silence", "batch-outage", "pages forward-outage"),
+    *("long gap in one chat-cancellation", "concurrent sends-cancellation", "file-cancellation"),
+    *("concurrent sends-rate limit", "pages backward-rate limit", "batch-not done", "export-not done"),
+    *("batch-unknown", "concurrent sends-unknown", "file-unknown"),
+)
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_fault_at_any_point_is_overcome_while_others_write(program, fault, autojump_clock):
     for schedule in await schedules_with(fault, program):

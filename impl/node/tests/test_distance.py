@@ -7,6 +7,7 @@ from itertools import count, permutations
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.harness.simulation.runtime.links import Link
 from telegraft.impl.node.integrity.tests import summing_cluster
@@ -54,6 +55,7 @@ async def send_large(chat, machine):
     await machine.execute(chat.new_message("tea " * 800), timeout_s=0.01)
 
 
+@sampled("15-3")
 @pytest.mark.parametrize(("election_ticks", "within_s"), [(15, 3), (30, 6), (75, 12)])  # of 20 ms
 async def test_a_leader_whose_large_writes_vanish_is_replaced_until_its_links_work(
     election_ticks, within_s, tmp_path, virtual_clock

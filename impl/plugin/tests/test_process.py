@@ -251,6 +251,7 @@ def test_a_program_in_an_endless_loop_ends_with_its_node(tmp_path):
     require_end(node, int(node.stdout.readline()))
 
 
+@pytest.mark.long
 def test_a_plugin_in_another_language_works(own):
     shell = """#!/bin/sh
 echo '{"ready": 1}'

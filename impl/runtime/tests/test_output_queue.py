@@ -88,10 +88,12 @@ def test_a_full_queue_drops_its_oldest_lines_and_reports_their_number(monkeypatc
     assert (first, report["lines"], last, stream.lost) == (0, 7, [8, 9], 7)
 
 
+@pytest.mark.long
 def test_a_crashing_server_exits_although_its_output_is_blocked():
     assert run_with_full_pipe(SERVER, "0.05") == EXIT_CRASHED
 
 
+@pytest.mark.long
 def test_a_reader_that_returns_gets_the_last_lines_of_a_crash():
     command = [sys.executable, "-P", "-c", SERVER, "60"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as server:
@@ -118,6 +120,7 @@ with output_queue.queued_output():
 """
 
 
+@pytest.mark.long
 def test_an_abandoned_thread_prints_nothing_after_the_cause_of_a_crash():
     ended = subprocess.run([sys.executable, "-P", "-c", LATE_THREAD], capture_output=True, text=True, check=False)
     assert ended.stderr.endswith("the command ended without a result\n")

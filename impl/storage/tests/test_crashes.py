@@ -26,16 +26,16 @@ def script(request):
 
 
 def test_the_log_survives_power_loss_after_any_operation_and_during_recovery(script):
-    check_recovery(after_power_losses(script, seeds=sized(2, 60)), seeds=sized(1, 3))
+    check_recovery(after_power_losses(script, seeds=sized(1, 60)), seeds=sized(1, 3))
 
 
 def test_writes_acknowledged_before_a_kill_survive_power_loss_during_recovery(script):
-    check_recovery(after_kills(script), seeds=sized(3, 60))
+    check_recovery(after_kills(script), seeds=sized(2, 60))
 
 
 @pytest.mark.parametrize("operation", ["sync", "write"])
 def test_a_failed_operation_stops_the_log_and_the_next_process_makes_durable_what_it_reports(script, operation):
-    check_recovery(after_failures(script, operation), seeds=sized(4, 60))
+    check_recovery(after_failures(script, operation), seeds=sized(2, 60))
 
 
 def test_a_full_disk_loses_nothing_and_the_log_resumes_with_space(script):

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat import recovery
 from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
@@ -195,6 +196,7 @@ async def test_periodic_comparisons_find_any_damage_without_exporting_files(tmp_
         assert (await ask(node, ReadChunk(chat.user, chat.chat, file_id, CHUNKS - 1))).data == DATA
 
 
+@sampled("none")
 @pytest.mark.parametrize("chat_process", ["none", "child"])
 async def test_intact_sole_voter_with_files_exports_none_between_snapshots(chat_process, tmp_path, virtual_clock):
     options = {"snapshot_entries": 30, "snapshot_bytes": FILE_BYTES, "chat_process": chat_process}

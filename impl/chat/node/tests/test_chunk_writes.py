@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
     BeginUpload,
@@ -41,6 +42,7 @@ async def start_chunks(chat, nursery, timeout_s):
     return outcomes
 
 
+@sampled("True")
 @pytest.mark.parametrize("logs_in", [False, True])
 async def test_message_passes_waiting_chunks_and_all_of_them_are_stored(tmp_path, virtual_clock, logs_in):
     async with chatting(tmp_path, logs_in=logs_in) as chat:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.databases import FULL
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.impl.chat.commands import CHUNK_BYTES, ForgetTexts, RemoveFiles, Send, SendAbout
@@ -66,6 +67,7 @@ async def deleted(chat, text):
     await chat.cluster.settled()
 
 
+@sampled("in the node")
 @pytest.mark.usefixtures("everywhere")
 async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, virtual_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
@@ -80,6 +82,7 @@ async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, virtu
         assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
 
 
+@sampled("apart")
 @pytest.mark.usefixtures("everywhere")
 async def test_names_and_bytes_of_deleted_files_leave_every_file_of_every_node_in_time(tmp_path, virtual_clock):
     limits = replace(SIMULATED_LIMITS, search_index_period_s=0.05)  # an hour takes 0.1 s here
@@ -237,6 +240,7 @@ async def indexed_and_forgotten(machine, chat):
     return word
 
 
+@sampled("in the node", "apart-restart")
 @pytest.mark.usefixtures("everywhere")
 @pytest.mark.parametrize("disturbance", ["nothing", "writes", "restart", "clock set back"])
 async def test_background_tasks_erase_a_text_in_time_and_keep_recent_entries(disturbance, tmp_path, virtual_clock):

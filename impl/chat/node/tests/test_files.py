@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.databases import FULL
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import (
@@ -106,6 +107,7 @@ async def test_uploads_expire_in_an_idle_cluster_without_sessions(tmp_path, virt
         assert machine.node.status().last_index == statistics.applied_index
 
 
+@sampled("none-child", "restart-node", "full disk-node")
 @in_both_processes
 @pytest.mark.parametrize("interruption", ["none", "restart", "full disk"])
 async def test_idle_node_purges_a_removed_file(tmp_path, virtual_clock, options, interruption):

@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.replay.specified_log import commands_in
 from telegraft.harness.simulation.cluster.machines import START_MS
 from telegraft.impl.api.schemas.response_builders import event, message_page
@@ -40,6 +41,7 @@ async def write_ahead(chat, ahead_ms=5 * YEAR_MS):
     assert await chat.date_error_s(chat.leader) == ahead_ms // 1000
 
 
+@sampled("1-options0-False", "3-options1-True", "1-options2-True")
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(("count", "options"), [(1, {}), (3, {}), (1, {"chat_process": "separate"})])
 async def test_corrected_clocks_bring_back_expiry_and_true_dates(count, options, restarts, tmp_path, virtual_clock):
@@ -81,7 +83,7 @@ async def test_client_decodes_the_corrected_time(tmp_path, virtual_clock):
 async def test_clock_that_jumps_back_and_forth_keeps_stored_responses_and_ids(error_ms, tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         first = await chat.send(chat.leader, "once")
-        for ahead_ms in (error_ms, 0) * 50:
+        for ahead_ms in (error_ms, 0) * sized(10, 50):
             chat.cluster.machines[1].clock_ahead_ms = ahead_ms
             assert await chat.send(chat.leader, "once") == first
         assert await chat.date_error_s(chat.leader) == 0

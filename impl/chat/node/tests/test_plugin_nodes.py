@@ -9,6 +9,7 @@ from random import Random
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
 from telegraft.impl.chat.out_of_process.tests.in_thread import served
 from telegraft.impl.chat.tests.custom import KV
@@ -36,6 +37,7 @@ async def got(node, key):
     return json.loads(reply.value)
 
 
+@sampled("in the node")
 @pytest.mark.usefixtures("everywhere")
 async def test_cluster_survives_killed_processes_and_nodes(tmp_path, virtual_clock):
     async with ScriptedCluster(tmp_path, 3, seed=1, state_machine=KV).running() as cluster:
@@ -76,6 +78,7 @@ done
 """
 
 
+@sampled("apart")
 @pytest.mark.usefixtures("everywhere")
 async def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(tmp_path, virtual_clock):
     (tmp_path / "deaths").mkdir()

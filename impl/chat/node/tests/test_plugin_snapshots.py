@@ -6,6 +6,7 @@ import os
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat.commands import CustomCommand, CustomQuery, SetAdministrator
 from telegraft.impl.chat.rules import plugin as plugin_rules
 from telegraft.impl.chat.tests.custom import KV
@@ -51,6 +52,7 @@ def stored(chat):
     return files(chat.cluster, chat.leader), chat.leader.statistics().raft.first_index
 
 
+@sampled("message-none", "row-separate")
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
 @pytest.mark.parametrize("damaged", ["message", "row"])
 async def test_snapshot_repairs_damage_if_the_log_has_plugin_commands(tmp_path, virtual_clock, damaged, chat_process):
@@ -76,6 +78,7 @@ async def test_node_that_requires_login_reads_the_recorded_effects_but_a_strange
         assert (await chat.cluster.machines[1].http("GET", "/v1/state-machine/digests")).status_code == 401
 
 
+@sampled("none")
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
 async def test_failing_program_replaces_neither_the_state_nor_the_log(tmp_path, virtual_clock, program, chat_process):
     async with chatting(tmp_path, 1, state_machine=program, keep_entries=0, chat_process=chat_process) as chat:

@@ -7,6 +7,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.chat.databases import CORRUPT
 from telegraft.impl.api.costs import SEARCH
 from telegraft.impl.api.quotas import Quotas
@@ -161,6 +162,7 @@ async def test_a_user_with_many_searches_delays_another_by_two_pages(tmp_path, v
         assert len([query for query in steps if query]) == 20
 
 
+@sampled("in the node", "apart-message")
 @pytest.mark.usefixtures("everywhere")
 @pytest.mark.parametrize("deleted", ["message", "chat", "user's texts"])
 async def test_deleted_words_leave_the_files_in_time_despite_a_restart(deleted, tmp_path, virtual_clock):

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.chat.commands import CreateChat, CreateUser, Send
 from telegraft.impl.chat.state_machine import ChatStateMachine, OutOfOrder
 from telegraft.impl.chat.store.database import Origin, StateUnusable
@@ -206,7 +207,7 @@ def test_import_restores_the_whole_state(tmp_path: Path, in_memory):
 def test_every_cut_and_every_missing_or_repeated_block_is_refused():
     blocks = snapshot_of(the_log())
     data = b"".join(blocks)
-    spoiled = [[data[:cut]] for cut in range(0, len(data), 101)]
+    spoiled = [[data[:cut]] for cut in range(0, len(data), sized(307, 101))]
     spoiled.append([data, b"?"])
     spoiled.append([blocks[0], bytes(len(blocks[1])), *blocks[2:]])
     for number in range(len(blocks)):

@@ -271,6 +271,7 @@ def sessions_in(node):
         return connection.execute("SELECT count(*) FROM sessions").fetchone()[0]
 
 
+@sampled("1-True", "2-False")
 @pytest.mark.parametrize("keep_tokens", [False, True])
 @pytest.mark.parametrize("sources", [1, 2])
 def test_only_the_option_keeps_the_tokens_whether_or_not_a_loss_is_reported(tmp_path, capfd, sources, keep_tokens):

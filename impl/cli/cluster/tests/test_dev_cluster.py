@@ -50,6 +50,7 @@ async def test_a_node_whose_port_is_in_use_starts_once_it_comes_free(supervise, 
     assert capfd.readouterr().out.startswith("node 1  http://127.0.0.1:1  pid 7\n")
 
 
+@pytest.mark.long
 async def test_a_node_that_could_not_be_started_once_is_tried_again(supervise, autojump_clock, capfd):
     with pytest.raises(IndexError):
         await supervise(FAILS, SERVES)
@@ -61,6 +62,7 @@ async def test_a_node_that_could_not_be_started_once_is_tried_again(supervise, a
     ]
 
 
+@pytest.mark.long
 async def test_a_node_that_is_given_up_is_named_with_the_command_that_starts_it(supervise, autojump_clock, capfd):
     await supervise(FAILS, FAILS)
     first, _, last = capfd.readouterr().out.splitlines()

@@ -24,6 +24,7 @@ telegraft.impl.cli.node.startup.{start}("unused")
     assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True) == "alive\n"
 
 
+@pytest.mark.long
 def test_plugin_survives_a_hangup():
     command = [sys.executable, "-P", launch.__file__, str(os.getpid()), "sh", "-c", "kill -HUP $$; echo alive"]
     assert subprocess.check_output(command, text=True) == "alive\n"

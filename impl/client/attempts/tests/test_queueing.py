@@ -16,6 +16,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from telegraft import Client, NotDone, OutcomeUnknown, TelegraftError
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat.commands import CHUNK_BYTES
 from telegraft.impl.client.http.connections import MAX_CALLS, MAX_IDLE_S, MAX_REQUESTS, MAX_SLOW_CALLS
 from telegraft.impl.client.operator import NodeApi
@@ -143,6 +144,7 @@ async def test_calls_leave_in_order_and_cancelled_ones_lose_no_slot(autojump_clo
     assert network.most_open == MAX_CALLS
 
 
+@sampled("0-1", "1-5")
 @pytest.mark.parametrize("retry_after_s", [1, 5])
 @pytest.mark.parametrize("call", [CALLS["reaction"], lambda client, number: client.send(number, "a")])
 async def test_rate_limit_refuses_few_requests_and_holds_up_no_other_lane(call, retry_after_s, autojump_clock):

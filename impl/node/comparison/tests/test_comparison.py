@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 import trio
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from telegraft.impl.chat.search_index import SearchQuery
 from telegraft.impl.chat.state_machine import ChatStateMachine
@@ -118,7 +119,7 @@ async def test_power_loss_at_each_disk_operation_of_a_rebuild_ends_in_a_rebuilt_
         cluster = chat.cluster
         machine = cluster.machines[chat.followers[0]]
         marked = 0
-        for step in count():
+        for step in count(step=sized(3, 1)):
             seen = count()
             alter(cluster, machine.node_id)
             machine.disk.observe = lambda *_, seen=seen, step=step: next(seen) == step and machine.power_off()
@@ -134,7 +135,7 @@ async def test_power_loss_at_each_disk_operation_of_a_rebuild_ends_in_a_rebuilt_
             assert ("state-diverged" in node.status().alarms) == is_marked
             await until(lambda node=node: node.status().comparison and not node.status().alarms)
             assert await chat.texts(node) == [TEXT]
-        assert marked > 5
+        assert marked > sized(1, 5)
 
 
 @pytest.mark.long

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.disk import PowerLost
@@ -139,7 +140,8 @@ async def test_cluster_without_any_intact_copy_of_an_entry_stays_fenced(tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("voters", [1, pytest.param(3, marks=pytest.mark.long)])
+@sampled("-1", "old entry", "missing segment")
+@pytest.mark.parametrize("voters", [1, 3])
 @pytest.mark.parametrize("damage", DAMAGES)
 async def test_damaged_log_is_kept_aside_and_repaired(tmp_path, virtual_clock, damage, voters):
     async with chatting(tmp_path, voters, limits=SMALL_SEGMENTS) as chat:

@@ -6,6 +6,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
 from telegraft.impl.node.tests.chatting import chatting
@@ -220,6 +221,7 @@ async def test_fence_that_version_0_5_has_left_is_lifted(tmp_path, virtual_clock
         assert (node.status().incarnation == 1) == (voters == 1)
 
 
+@sampled("2")
 @pytest.mark.parametrize("voters", [2, 3])
 async def test_node_without_snapshot_and_database_keeps_its_log_and_its_vote(tmp_path, virtual_clock, voters):
     async with chatting(tmp_path, voters, snapshot_entries=10, keep_entries=5) as chat:

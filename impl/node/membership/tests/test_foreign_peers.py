@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.impl.chat.commands import CreateUser
 from telegraft.impl.node.tests.chatting import OFTEN, chatting, open_chat
@@ -41,6 +42,7 @@ def pinned_by(cluster, node_id):
     return {peer for peer, node in cluster.nodes.items() if node.raft.peer_verifier.directory_id in known}
 
 
+@sampled("False-initial", "True-changed")
 @pytest.mark.parametrize("has_changed", [False, True], ids=["initial membership", "changed and compacted"])
 @pytest.mark.parametrize("keeps_running", [False, True])
 @pytest.mark.long

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.raft.messages import Member
@@ -24,6 +25,7 @@ async def refused(cluster, **change):
     return refusal.value
 
 
+@sampled("False-stop-0", "True-partition-0", "False-partition-2")
 @pytest.mark.parametrize(("how", "ago_s"), [("stop", 0), ("partition", 0), ("partition", 2)])
 @pytest.mark.parametrize("forwarded", [False, True])
 async def test_with_one_of_three_down_only_that_one_can_leave(how, ago_s, forwarded, tmp_path, virtual_clock):

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 import trio
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl.chat.commands import Posted, Send
 from telegraft.impl.chat.service import execute_each, execute_many, overload
 from telegraft.impl.node.replication import admission_control
@@ -70,6 +71,7 @@ async def alone(node, sends, timeout_s):
 
 
 @pytest.mark.long
+@sampled("each-leader", "together-all")
 @pytest.mark.parametrize("asked", ["leader", "all"])
 @pytest.mark.parametrize(
     ("send", "limit", "room"),

@@ -8,6 +8,7 @@ import pytest
 import trio
 from msgspec import structs
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.impl.chat import recovery
 from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
@@ -61,6 +62,7 @@ def raising(error):
     return fail
 
 
+@sampled("backup-8-none", "backup-128-separate", "periodic-8-separate", "erasure-8-none")
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
 @pytest.mark.parametrize(("cause", "mask"), [("backup", 8), ("backup", 0x80), ("periodic", 8), ("erasure", 8)])
 async def test_snapshot_of_a_sole_voter_repairs_a_flipped_bit(tmp_path, virtual_clock, cause, mask, chat_process):

@@ -17,6 +17,7 @@ import trio.testing
 from hypothesis import example, given, settings
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.simulation.plans.run import scratch_folder
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import UseSession
@@ -90,7 +91,7 @@ async def check_next_write(node, sizes):
 
 
 @pytest.mark.long
-@settings(max_examples=examples(5), deadline=None)
+@settings(max_examples=examples(sized(2, 5)), deadline=None)
 @given(
     entries=st.integers(2, 12),
     size_bytes=st.integers(30, 1000),
@@ -161,6 +162,7 @@ async def test_follower_without_space_drops_its_draft_and_pauses(tmp_path, virtu
 
 
 @pytest.mark.long
+@sampled("in the node-3", "apart-1")
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("everywhere")
 async def test_everything_acknowledged_survives_power_cuts_of_all_while_snapshots_shorten_the_log(

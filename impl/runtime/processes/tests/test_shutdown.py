@@ -49,6 +49,7 @@ print("goes on")
 """
 
 
+@pytest.mark.long
 def test_an_ignored_sigint_stays_ignored():
     """In a process of its own: threads that were there before, such as those of a test run, would take the signal."""
     done = subprocess.run([sys.executable, "-P", "-c", IGNORING], capture_output=True, text=True, check=False)

@@ -5,6 +5,7 @@
 
 import json
 import random
+from functools import cache
 from pathlib import Path
 
 import quickjs
@@ -12,6 +13,15 @@ import quickjs
 from telegraft.impl.ui.web import scripts, static_files
 
 HOST = "".join(Path(__file__).with_name(name).read_text() for name in ("host.js", "document.js"))
+
+
+@cache
+def _scripts_of(modules):
+    """Return the bundle of these modules, and a script that makes a global of each module in it."""
+    sources = static_files.modules()
+    names = scripts.in_import_order(sources, *modules)
+    constants = "".join(f'const {name.removesuffix(".js")} = {scripts.MODULES}["{name}"];' for name in names)
+    return scripts.bundle(sources, *modules), constants
 
 
 class Engine:
@@ -32,9 +42,8 @@ class Engine:
         self._context.add_callable("storageSet", lambda key, value: self.storage.update({key: value}))
         self._context.add_callable("storageRemove", lambda key: self.storage.pop(key, None))
         self._context.eval(HOST)
-        self._context.eval(scripts.bundle(static_files.modules(), *modules))
-        for name in scripts.in_import_order(static_files.modules(), *modules):
-            self._context.eval(f'const {name.removesuffix(".js")} = {scripts.MODULES}["{name}"];')
+        for script in _scripts_of(modules):
+            self._context.eval(script)
 
     def _respond(self, request):
         try:

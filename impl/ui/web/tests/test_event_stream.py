@@ -3,9 +3,10 @@
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from telegraft.dev.sizes import sized
 from telegraft.impl.ui.web.tests.engine import Engine
 
 MESSAGES = 12
@@ -55,6 +56,7 @@ class Nodes:
 
 
 @pytest.mark.long
+@settings(max_examples=sized(40, 100))
 @given(st.lists(st.tuples(st.integers(0, 800), st.integers(1, 300), st.booleans()), max_size=6))
 def test_each_message_is_delivered_once_and_in_order(cuts):
     nodes = Nodes(cuts)
