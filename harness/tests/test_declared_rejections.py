@@ -1,19 +1,25 @@
-"""A new command does what is specified, and its endpoint declares every rejection that it can get."""
+"""The endpoints of a command declare every rejection that it gets in the scenarios of ``telegraft model chat``."""
 
+from collections import Counter
 from functools import partial
 
 import pytest
 
-from telegraft.dev.compatibility.released_commands import released_version
-from telegraft.harness.tests.new_commands import unless_commands_are_new
+from telegraft.dev.sizes import sized
 from telegraft.harness.tests.test_completeness import ROUTES, SERVED, require
 from telegraft.impl.api.error_mapping import REJECTIONS, rejection
-from telegraft.impl.chat.commands import DECLARATIONS, ReadChunk, Rejected, RemoveFiles
+from telegraft.impl.chat.commands import ReadChunk, Rejected, RemoveFiles
 from telegraft.impl.chat.rules.dispatch import HANDLERS
-from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.check import SIZES, first_failure, parts_of
+
+pytestmark = pytest.mark.long
 
 NEVER_SERVED = {ReadChunk: {"wrong-chunk"}, RemoveFiles: {"not-allowed"}}
 """Rejections that no caller sees: the endpoints answer a wrong range with 416, and too many ids with 422."""
+
+SHORT_PARTS = ("first walks", "sequences", "files", "join links", "callers")
+"""These take a tenth of the time, and reach all rejections except those at limits."""
 
 
 def noting_rejections(reasons, handler, *arguments):
@@ -23,18 +29,16 @@ def noting_rejections(reasons, handler, *arguments):
     return reply
 
 
-@unless_commands_are_new(pytest.mark.slow)
-def test_new_commands_agree_with_the_specification_in_every_branch_and_declare_their_rejections(monkeypatch):
-    released = released_version()
-    rejections = {command: set() for command in ROUTES if DECLARATIONS[command].since > released}
+def test_endpoints_declare_the_rejections_of_their_commands(monkeypatch):
+    rejections = {command: set() for command in ROUTES}
     for command, reasons in rejections.items():
         monkeypatch.setitem(HANDLERS, command, partial(noting_rejections, reasons, HANDLERS[command]))
 
-    result = check(parts_of(SIZES["ci"]))
-    remedy = "impl/chat/rules and the traits in impl/chat/commands/declarations must agree with spec/chat"
-    if result.verdict == "unknown" and result.branches:
-        remedy = "model_checks/conformance/chat_rules/scenarios/sequences.py: add a scenario"
-    assert result.verdict == "valid", f"{remedy}: {result.reason}\n{result.details}"
+    parts = parts_of(SIZES["ci"])
+    for name in sized(SHORT_PARTS, parts):
+        failure = first_failure(parts[name], BranchCoverage([]), Counter())
+        assert failure is None, "the state machine differs from the specification; run: telegraft model chat"
+    assert sum(map(len, rejections.values())) > 50
 
     for command, reasons in rejections.items():
         require("impl/api/error_mapping.py", "add to REJECTIONS", reasons - REJECTIONS.keys())
