@@ -82,7 +82,7 @@ def run(tests: list[str], pytest_options: list[str]) -> int:
 
     print(BLIND_SPOT)
     if status == pytest.ExitCode.NO_TESTS_COLLECTED:
-        print("NOT RUN: the selected files have no test of the default or long tier.")
+        print("NOT RUN: the selected files have no quick or long test.")
         return pytest.ExitCode.OK
     print("FAILED: the selected tests did not pass." if status else "PASSED: the selected tests passed.")
     return status

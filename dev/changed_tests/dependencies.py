@@ -1,6 +1,6 @@
 """A graph of the checkout's files, which tells the tests that depend on a file.
 
-grimp finds the import statements, also those inside functions. The other edges are guessed from names, and err on the
+grimp finds the import statements, also the lazy ones. The other edges are guessed from names, and err on the
 side of running a test. For example, a test that contains ``"kv.py"`` depends on every data file of that name.
 
 A ``conftest.py``, or a module that it imports, reaches the tests below it. A package's asset reaches the tests of any
@@ -35,6 +35,7 @@ COMPUTED_NAME = re.compile(r"""f["'](\w+(?:\.\w+)*)\.\{""")
 """As in ``f"formats.{name}"``, which can be any module of that package."""
 
 IMPORT = re.compile(r"\bfrom ([\w.]+) import (\([^)]*|.*)|\bimport ([\w.]+)")
+LAZY_IMPORT = re.compile(r"^lazy (?:from [\w.]+ import \([^)]*\)|.*)", re.MULTILINE)
 PATH = re.compile(r"""["']([\w./-]+)["'*]""")
 
 
@@ -61,7 +62,7 @@ class Dependencies:
         """All test files, in the order in which pytest collects their packages."""
 
         self._add_imports()
-        self._add_lazy_imports()
+        self._add_named_modules()
         self._add_enclosing_files()
         self._add_package_data()
         self._add_paths()
@@ -106,7 +107,7 @@ class Dependencies:
             name = name.rpartition(".")[0]
         return [self._modules[name]] if name else []
 
-    def _add_lazy_imports(self) -> None:
+    def _add_named_modules(self) -> None:
         for file in self._sources.keys() - DISPATCHERS:
             self._add(file, self._named_by(file))
         for file in DISPATCHERS:
@@ -130,10 +131,11 @@ class Dependencies:
             yield from (each for name, each in self._modules.items() if name.rpartition(".")[0] in packages)
 
     def _pass_to_callers(self, dispatcher: str) -> None:
-        """Let the tests, tools and examples that import a dispatcher depend on what it names, in its place."""
+        """Let the tests, tools and examples that import a dispatcher depend on what it may load, in its place."""
         callers = {file for file in self._users[dispatcher] if _is_for_development(file) or file not in self._names}
-        for file in self._named_by(dispatcher):
-            self._users[file].discard(dispatcher)  # it may import the same module for type checkers
+        lazy_imports = "\n".join(LAZY_IMPORT.findall(self._sources[dispatcher]))
+        for file in (*self._named_by(dispatcher), *self._imported_by(lazy_imports)):
+            self._users[file].discard(dispatcher)
             self._users[file] |= callers
 
     def _add_enclosing_files(self) -> None:

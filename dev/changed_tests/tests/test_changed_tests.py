@@ -26,7 +26,7 @@ PROJECT = {
     "shop/sampled.py": "",
     "shop/fixture.py": "",
     "shop/tax.py": "RATE = 1",
-    "shop/prices.py": "def price():\n    from shop.tax import RATE\n    return RATE",
+    "shop/prices.py": "lazy from shop.tax import RATE\ndef price():\n    return RATE",
     "shop/stock.py": "",
     "shop/lazy.py": 'NAMES = "shop.absolute:Name", "forms.relative:Name", f"{__package__}.beside", f"shop.kinds.{0}"',
     "shop/absolute.py": "",
@@ -35,7 +35,8 @@ PROJECT = {
     "shop/forms/relative.py": "",
     "shop/kinds/__init__.py": "",
     "shop/kinds/computed.py": "",
-    "shop/commands.py": 'TABLE = "shop.command:register"',
+    "shop/commands.py": 'lazy from shop.other_command import (\n    run,\n)\nTABLE = "shop.command:register"',
+    "shop/other_command.py": "",
     "shop/command.py": "",
     "shop/web/__init__.py": "",
     "shop/web/page.py": "import shop.commands",
@@ -96,6 +97,7 @@ def selected(project):
         ("shop/forms/relative.py", "lazy"),
         ("shop/kinds/computed.py", "lazy"),
         ("shop/command.py", "commands"),
+        ("shop/other_command.py", "commands"),
         ("shop/commands.py", "commands page"),
         ("shop/tests/server.py", "commands"),
         ("shop/forms/__init__.py", "lazy"),
@@ -161,7 +163,7 @@ def test_changes_are_all_work_since_the_branch_left_its_upstream(project):
     [
         ({}, [], 0, "NOT RUN: no file has changed since main"),
         ({"NOTES.txt": "edited"}, [], 0, "NOT RUN: no test file"),
-        ({"shop/stock.py": "# edited"}, [], 0, "NOT RUN: the selected files have no test"),
+        ({"shop/stock.py": "# edited"}, [], 0, "NOT RUN: the selected files have no quick or long test"),
         ({"shop/tax.py": "RATE = 2 - 1"}, [], 0, "PASSED"),
         ({"shop/tax.py": "RATE = 2"}, [], 1, "FAILED: the selected tests"),
         ({"shop/tax.py": "RATE = ("}, [], 1, "FAILED: Syntax error"),
@@ -190,3 +192,4 @@ def test_modules_of_this_checkout_reach_their_tests_through_the_links():
     assert importer in graph.tests_reaching(["dev/mutation/mutants.py"])
     assert importer not in graph.tests_reaching(["dev/mutation/__main__.py"])
     assert "spec/raft_tla/tests/test_raft_tla.py" not in graph.tests_reaching(["impl/cli/manual.py"])
+    assert "spec/raft_tla/tests/test_raft_tla.py" not in graph.tests_reaching(["impl/client/sync.py"])
