@@ -236,14 +236,15 @@ assert not loaded, loaded
 
 
 @pytest.mark.long
-@sampled("correct")
+@sampled("no-request-ids")
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
     ("option", "faults", "duration_s", "verdict"),
     [
-        pytest.param("", "--faults kill,pause,partition", sized(3, 15), "valid", id="correct"),
+        ("", "--faults kill,pause,partition", 15, "valid"),
         ("stale-reads", "--faults partition --targets follower --fault-duration 2.5..3", 4, "invalid"),
-        ("no-request-ids", "--faults kill,pause,partition", 15, "invalid"),
+        # The example repeats every tenth command, so this bug shows without faults.
+        ("no-request-ids", sized("--faults none", "--faults kill,pause,partition"), sized(2, 15), "invalid"),
     ],
 )
 def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(
