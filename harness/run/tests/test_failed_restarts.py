@@ -13,8 +13,8 @@ import trio
 
 from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
+from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk
 from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE
-from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
@@ -39,7 +39,7 @@ SCRIPTS = {
 }
 
 
-class RecordedDisk(TracedDisk):
+class RecordedDisk(ForkedDisk):
     """Reports a loss without tracing anything."""
 
     def __init__(self, directory, *files):
@@ -130,7 +130,7 @@ async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_w
     directory.mkdir()
     command = [sys.executable, "-I", "-S", "-c", ASKS_FOR_AIO.replace("NEEDS_IT", str(needs_it))]
     node = SupervisedNode(1, tmp_path / "1.log", lambda: [command], directory=directory)
-    node.traced_disk = TracedDisk(TracerSettings(directory, tmp_path / "disk", loses_unsynced=False))
+    node.traced_disk = ForkedDisk(TracerSettings(directory, tmp_path / "disk", loses_unsynced=False))
     cluster = SupervisedCluster({1: node})
     check = RestartCheck(Counter(), lambda phase: None)
     node.on_state_change = lambda state: check.node_changed(node)

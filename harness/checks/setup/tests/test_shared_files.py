@@ -20,6 +20,7 @@ from telegraft.harness.checks.tests.support import (
     share_file,
 )
 from telegraft.harness.cluster.tracer.files.file_tree import Inotify
+from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk
 from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.tests.scripted_system import Scripted
@@ -70,6 +71,11 @@ NO_DATA = {
     "a compiled module": ("", "write('a', path + '.pyc'); read(path + '.pyc')"),
     "a scratch file": ("", "write('a', path + '.cache'); read(path + '.cache')"),
 }
+
+
+@pytest.fixture(autouse=True)
+def _forked_tracers(monkeypatch):
+    monkeypatch.setattr("telegraft.harness.run.system_cluster.TracedDisk", ForkedDisk)
 
 
 class Nodes:

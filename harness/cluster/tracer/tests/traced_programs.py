@@ -11,7 +11,7 @@ from functools import partial
 from telegraft.harness.cluster.disk_control import DiskControl
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.system_calls import seccomp
-from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk
 
 COLUMN = seccomp.ARCHITECTURES[platform.machine()][0]
 
@@ -50,7 +50,7 @@ class Machine:
         self.home = folder / "a node\n"
         self.home.mkdir(parents=True)
         self.control = DiskControl(folder / "disk")
-        self.disk = TracedDisk(TracerSettings(self.home, self.control.path, **settings))
+        self.disk = ForkedDisk(TracerSettings(self.home, self.control.path, **settings))
 
     @contextmanager
     def running(self, body):
