@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
-from telegraft.harness.cluster.tracer.tests.traced_programs import wait_until
+from telegraft.dev.sizes import sampled, sized
+from telegraft.harness.crash_images.tests.brief_search import LOAD, interrupt_in_recovery, run_search, running
 from telegraft.harness.systems.service.tests.conftest import flags as flags
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
 
@@ -25,13 +25,20 @@ def cluster(flags):
     def cluster(bugs, *options, model="register", patience_s=10):
         text = f'command = {json.dumps([*STORE, model, *bugs.split()])}\nport = 8000\nmodel = "{model}"\n{PROGRAM}\n'
         text += f"has_leader = true\nfault_s = [0.2, 0.3]\npatience_s = {patience_s}\n"
-        return flags(text, "--faults=crash-images", "--nodes=3", "--clients=4", "--duration=2", *options)
+        return flags(text, "--faults=crash-images", "--nodes=3", *LOAD, *options)
 
     return cluster
 
 
-def test_bug_in_the_installation_of_a_snapshot_names_the_member_and_keeps_its_files(cluster, tmp_path):
-    record = run_harness(cluster("trims-first", patience_s=3))
+@sampled("interrupted")
+@pytest.mark.parametrize("search", ["complete", "interrupted"])
+def test_bug_in_the_installation_of_a_snapshot_names_the_member_and_keeps_its_files(cluster, tmp_path, search):
+    with running(cluster("trims-first", patience_s=3), stderr=subprocess.PIPE) as run:
+        assert any("found failed-restart" in line for line in run.stderr)
+        if search == "interrupted":
+            run.send_signal(signal.SIGINT)
+        run.communicate()
+    record = json.loads((tmp_path / "latest/verdict.json").read_text())
     assert record["verdict"] == "invalid", record["reason"]
     [finding] = record["crash_images"]["findings"]
     assert (finding["state"], finding["cannot"]) == ("kill", "restart")
@@ -41,12 +48,13 @@ def test_bug_in_the_installation_of_a_snapshot_names_the_member_and_keeps_its_fi
     assert list(finding["calls_by_node"]) == ["1", "2", "3"]
     assert any("log.new to log" in call for call in finding["calls_by_node"][str(finding["node"])])
 
+    assert (tmp_path / "latest" / finding["folder"] / "start.sh").exists()
     files = tmp_path / "latest" / finding["folder"] / "data" / str(finding["node"])
     snapshot = json.loads((files / "snapshot").read_text()) if (files / "snapshot").exists() else []
     assert int((files / "log").read_text()) > len(snapshot)
 
 
-@pytest.mark.nightly
+@sampled("list-append")
 @pytest.mark.parametrize(
     ("model", "options"),
     [
@@ -55,7 +63,7 @@ def test_bug_in_the_installation_of_a_snapshot_names_the_member_and_keeps_its_fi
     ],
 )
 def test_correct_cluster_is_valid_and_has_installed_a_snapshot(cluster, tmp_path, model, options):
-    record = run_harness(cluster("", *options, model=model, patience_s=30))
+    record = run_search(cluster("", *options, model=model, patience_s=30))
     assert record["verdict"] == "valid", record["reason"]
     images = record["crash_images"]
     assert images["checked"] == images["places"] - images["unsteady"] >= 8
@@ -64,49 +72,34 @@ def test_correct_cluster_is_valid_and_has_installed_a_snapshot(cluster, tmp_path
     assert not (tmp_path / "latest/crash-images").exists()
 
 
-@pytest.mark.nightly
+@sampled("register")
 @pytest.mark.parametrize("model", ["register", "unordered-queue", "eventual-set"])
 def test_missing_sync_is_found_only_in_a_power_loss(cluster, model):
-    record = run_harness(cluster("unsynced", POWER, model=model, patience_s=6))
+    record = run_search(cluster("unsynced", POWER, *sized(["--fail-fast"], []), model=model, patience_s=6))
     assert record["verdict"] == "invalid", record["reason"]
     states = {finding["state"] for finding in record["crash_images"]["findings"]}
     assert states
     assert "kill" not in states
 
 
-@pytest.mark.nightly
 def test_campaign_finds_the_bug_in_the_installation(cluster):
-    flags = [flag for flag in cluster("trims-first", "--seeds=1..2", "--fixed-shape") if flag != "--seed=1"]
-    record = run_harness(flags)
+    options = sized(["--seeds=1", "--fail-fast", "--no-shrink"], ["--seeds=1..2"])
+    flags = [flag for flag in cluster("trims-first", *options, "--fixed-shape") if flag != "--seed=1"]
+    record = run_search(flags)
     assert record["verdict"] == "invalid", record
     assert "but the snapshot ends at" in json.dumps(record)
 
 
-@pytest.mark.nightly
-def test_interrupted_search_keeps_the_finding_that_it_has_announced(cluster, tmp_path):
-    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *cluster("trims-first")]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as run:
-        assert any("found failed-restart" in line for line in run.stderr)
-        run.send_signal(signal.SIGINT)
-        run.communicate()
-    record = json.loads((tmp_path / "latest/verdict.json").read_text())
-    assert record["verdict"] == "invalid", record["reason"]
-    assert (tmp_path / "latest" / record["crash_images"]["findings"][0]["folder"] / "start.sh").exists()
-
-
-@pytest.mark.nightly
 def test_interrupted_search_without_a_finding_is_unknown(cluster, tmp_path):
-    with subprocess.Popen([sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *cluster("")]) as run:
-        wait_until((tmp_path / "latest/nodes/3.recovery.txt").exists)
-        run.send_signal(signal.SIGINT)
+    interrupt_in_recovery(cluster(""), tmp_path / "latest/nodes/3.recovery.txt")
     assert json.loads((tmp_path / "latest/verdict.json").read_text())["verdict"] == "unknown"
     assert sorted(path.parent.name for path in (tmp_path / "latest").rglob("log")) == ["1", "2", "3"]
 
 
-@pytest.mark.nightly
 def test_chat_that_cannot_complete_an_installation_is_found(tmp_path):
-    options = ["--nodes=3", "--faults=crash-images", "--duration=10", "--seed=1", "--no-report"]
-    record = run_harness([f"--system={CHAT}", f"--out={tmp_path}", *options])
+    options = ["--nodes=3", "--faults=crash-images", "--seed=1", "--no-report"]
+    options += sized(["--duration=3", "--fail-fast"], ["--duration=10"])
+    record = run_search([f"--system={CHAT}", f"--out={tmp_path}", *options])
     assert record["verdict"] == "invalid", record["reason"]
     finding = record["crash_images"]["findings"][0]
     assert (finding["state"], finding["cannot"]) == ("kill", "restart")

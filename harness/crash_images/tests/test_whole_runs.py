@@ -1,15 +1,13 @@
 """Whole runs with crash images of ``log_store``."""
 
 import json
-import signal
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.track_record.harness_process import run_harness
-from telegraft.harness.cluster.tracer.tests.traced_programs import wait_until
+from telegraft.dev.sizes import sampled
+from telegraft.harness.crash_images.tests.brief_search import LOAD, interrupt_in_recovery, run_search
 from telegraft.harness.systems.service.tests.conftest import flags as flags
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
 from telegraft.harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
@@ -29,27 +27,27 @@ def store(flags, tmp_path):
         command = ["sh", "-c", f'{script}\nexec "$@"', "sh", *STORE, model, "$here/outside", *traits.split()]
         text = f'command = {json.dumps(command)}\nport = 8000\nhas_leader = false\nmodel = "{model}"\n{PROGRAM}\n'
         text += keys
-        return flags(text, f"--faults={faults}", "--nodes=1", "--clients=4", "--duration=2", *options)
+        return flags(text, f"--faults={faults}", "--nodes=1", *LOAD, *options)
 
     return store
 
 
 def test_correct_queue_with_a_log_file_outside_is_valid_and_leaves_no_image(store, tmp_path):
-    record = run_harness(store("", POWER, model="unordered-queue"))
+    record = run_search(store("", POWER, model="unordered-queue"))
     assert record["verdict"] == "valid", record["reason"]
     assert record["crash_images"]["checked"] == record["crash_images"]["places"] >= 4
     assert list((tmp_path / "latest").rglob("log")) == [tmp_path / "latest/nodes/1/log"]
 
 
 def test_start_errors_find_a_store_that_skips_the_end_of_a_log_which_it_reads_for_its_first_request(store):
-    record = run_harness(store("lazy skips-bad-end", "--fail-fast", model="set", faults="start-errors"))
+    record = run_search(store("lazy skips-bad-end", "--fail-fast", model="set", faults="start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
     [finding] = record["crash_images"]["findings"]
     assert (finding["start_fault"], finding["next_call"], finding["anomaly"]) == ("EIO", "read log", "lost-write")
 
 
 def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
-    record = run_harness(store("compacts removes-first unsynced-copy", POWER, model="set"))
+    record = run_search(store("compacts removes-first unsynced-copy", POWER, model="set"))
     assert record["verdict"] == "invalid", record["reason"]
     gap, unsynced = record["crash_images"]["findings"]
     assert (gap["state"], gap["calls"][-1].split()[-1]) == ("kill", "log")
@@ -58,12 +56,12 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
 
 
-@pytest.mark.nightly
+@sampled("crash-images")
 @pytest.mark.parametrize(
     ("faults", "traits"), [("crash-images", "compacts removes-first"), ("start-errors", "drops-bad-log")]
 )
 def test_fail_fast_ends_the_search_at_its_first_finding(store, faults, traits):
-    record = run_harness(store(traits, "--fail-fast", model="set", faults=faults))
+    record = run_search(store(traits, "--fail-fast", model="set", faults=faults))
     assert record["verdict"] == "invalid", record["reason"]
     images = record["crash_images"]
     assert len(images["findings"]) == 1
@@ -72,9 +70,8 @@ def test_fail_fast_ends_the_search_at_its_first_finding(store, faults, traits):
     assert "search-ended-early" in [hint["code"] for hint in record["coded_hints"]]
 
 
-@pytest.mark.nightly
 def test_failed_call_and_kill_of_a_start_give_findings_with_what_that_start_has_left(store, tmp_path):
-    record = run_harness(store("drops-bad-log rewrites-version", model="set", faults="crash-images,start-errors"))
+    record = run_search(store("drops-bad-log rewrites-version", model="set", faults="crash-images,start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
     assert "EMFILE in `openat log`" in record["reason"]
 
@@ -85,25 +82,25 @@ def test_failed_call_and_kill_of_a_start_give_findings_with_what_that_start_has_
     assert (tmp_path / "latest" / killed["folder"] / "data/version").read_text() == ""
 
 
-@pytest.mark.nightly
+@sampled("eventual-set")
 @pytest.mark.parametrize("model", ["set", "unordered-queue", "eventual-set"])
 def test_store_that_exits_at_any_error_is_valid_below_a_launcher_that_would_wipe_it(store, model):
-    record = run_harness(store("", model=model, faults="start-errors", script="[ -s log ] || rm -f log"))
+    record = run_search(store("", model=model, faults="start-errors", script="[ -s log ] || rm -f log"))
     assert record["verdict"] == "valid", record["reason"]
     errors = record["crash_images"]["start_errors"]
     assert errors["injected"] == errors["kinds"] >= 3
 
 
-@pytest.mark.nightly
+@sampled("set")
 @pytest.mark.parametrize("model", ["set", "unordered-queue"])
 def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_return(store, model):
-    record = run_harness(store("skips-bad-log", model=model, faults="start-errors"))
+    record = run_search(store("skips-bad-log", model=model, faults="start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
     # The queue has a second bug: it forgets a value that it has taken if it cannot log that.
     assert any(finding["reason"].startswith("only during that start") for finding in record["crash_images"]["findings"])
 
 
-@pytest.mark.nightly
+@sampled("list-append-unsynced")
 @pytest.mark.parametrize(
     ("model", "traits", "verdict"),
     [
@@ -116,12 +113,12 @@ def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_retur
 )
 def test_each_model_judges_the_images(store, tmp_path, model, traits, verdict):
     (tmp_path / "notes.py").write_text(f"{WORKLOAD}\n    def read_request(self, key): return Request('read', key)")
-    record = run_harness(store(traits, POWER, model=model, keys="patience_s = 6"))
+    record = run_search(store(traits, POWER, model=model, keys="patience_s = 6"))
     assert record["verdict"] == verdict, record["reason"]
     assert bool(record["crash_images"]["findings"]) == (verdict == "invalid")
 
 
-@pytest.mark.nightly
+@sampled("works-once")
 @pytest.mark.parametrize(
     ("traits", "reason"),
     [
@@ -132,32 +129,26 @@ def test_each_model_judges_the_images(store, tmp_path, model, traits, verdict):
     ],
 )
 def test_failure_without_evidence_is_unknown(store, traits, reason):
-    record = run_harness(store(traits, keys="patience_s = 3"))
+    record = run_search(store(traits, keys="patience_s = 3"))
     assert record["verdict"] == "unknown", record["reason"]
     assert reason in record["reason"]
 
 
-@pytest.mark.nightly
+@sampled("exits-once")
 @pytest.mark.parametrize(("traits", "keys"), [("marks exits-once", "restart = true"), ("compacts random-names", "")])
 def test_harmless_trait_is_valid(store, traits, keys):
-    record = run_harness(store(traits, keys=keys))
+    record = run_search(store(traits, keys=keys))
     assert record["verdict"] == "valid", record["reason"]
 
 
-@pytest.mark.nightly
 def test_steps_of_the_recoveries_are_not_checked(store, tmp_path):
     (tmp_path / "model.py").write_text(MODEL)
     script = f"""mkdir started && printf '{ROUND}' >> $steps || echo '{{"action": "Reply"}}' >> $steps"""
-    record = run_harness(store("", keys=PROTOCOL, script=script))
+    record = run_search(store("", keys=PROTOCOL, script=script))
     assert record["verdict"] == record["protocol"]["verdict"] == "valid", record["reason"]
 
 
-@pytest.mark.nightly
 def test_interrupted_search_is_unknown(store, tmp_path):
-    with subprocess.Popen(
-        [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *store("marks silent")]
-    ) as run:
-        wait_until((tmp_path / "latest/nodes/1.recovery.txt").exists)
-        run.send_signal(signal.SIGINT)
+    interrupt_in_recovery(store("marks silent"), tmp_path / "latest/nodes/1.recovery.txt")
     assert json.loads((tmp_path / "latest/verdict.json").read_text())["verdict"] == "unknown"
     assert list((tmp_path / "latest").rglob("log")) == [tmp_path / "latest/nodes/1/log"]
