@@ -126,6 +126,7 @@ def test_policy_delays_restarts_longer_until_one_is_steady():
         assert policy.is_due
 
 
+@pytest.mark.long
 async def test_node_starts_empty_after_an_action_has_removed_its_folder(tmp_path):
     node = SupervisedNode(1, tmp_path / "1.log", lambda: [["sleep", "60"]], directory=tmp_path / "1")
     await node.start()

@@ -6,6 +6,7 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
 from telegraft.harness.faults.family import NodeFamily, Track
@@ -67,6 +68,6 @@ def test_parameters_reject_an_unregistered_family():
 
 
 def test_every_family_is_scheduled_in_a_minute():
-    for seed in range(200):
+    for seed in range(sized(30, 200)):
         schedule = draw_schedule(ChatParams(seed=seed, duration_s=60, faults=SCHEDULED))
         assert {fault.family for fault in schedule.faults} == set(SCHEDULED)

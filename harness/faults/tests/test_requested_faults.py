@@ -10,6 +10,7 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sized
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
@@ -129,7 +130,7 @@ async def test_a_fault_without_effect_does_not_count(family, kind, nodes, down, 
 )
 def test_every_family_is_scheduled_where_the_duration_allows(params):
     shortest_s, longest_s = params.quorum_fault_s
-    for seed in range(60):
+    for seed in range(sized(20, 60)):
         faults = draw_schedule(params.model_copy(update={"seed": seed})).faults
         assert {fault.family for fault in faults} == set(params.faults)
         assert max(fault.end_ms for fault in faults) <= fault_interval(params.duration_s)[1] * 1000 + 1

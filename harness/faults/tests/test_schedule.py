@@ -6,13 +6,14 @@ import sys
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.schedule_slots import fault_interval
 from telegraft.harness.params.base import DEFAULT_FAULTS
 
-SEEDS = range(150)
+SEEDS = range(sized(40, 150))
 
 
 @pytest.mark.long
@@ -23,7 +24,7 @@ def test_the_same_seed_gives_the_same_bytes_in_any_process() -> None:
         "sys.stdout.buffer.write(b''.join(draw_schedule(ChatParams(seed=s)).encode() for s in range(5)))"
     )
     here = b"".join(draw_schedule(ChatParams(seed=seed)).encode() for seed in range(5))
-    for hash_seed in ("0", "1", "4711"):
+    for hash_seed in sized(["4711"], ["0", "1", "4711"]):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
         there = subprocess.run([sys.executable, "-P", "-c", program], env=environment, capture_output=True, check=True)
         assert there.stdout == here

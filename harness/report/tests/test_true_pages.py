@@ -61,6 +61,7 @@ def test_without_the_history_of_the_image_the_timeline_has_that_of_the_run(tmp_p
     assert data_of(write_report(tmp_path).read_text())["operations"]["index"] == [0]
 
 
+@pytest.mark.long
 def test_the_commands_of_a_copied_run_have_its_new_path(tmp_path):
     folder = run_with_image(tmp_path / "Ann's copy")
     page = unescape(write_report(folder).read_text())
@@ -92,6 +93,7 @@ def test_a_folder_that_has_not_moved_keeps_its_path_through_a_link(tmp_path, mon
     assert Relocation("runs/run/7", Path("runs/latest")).command("replay runs/run/7") == "replay runs/run/7"
 
 
+@pytest.mark.long
 def test_the_name_of_a_folder_is_not_taken_for_an_option(tmp_path, monkeypatch):
     folder = run_with_image(tmp_path / "-copy")
     monkeypatch.chdir(tmp_path)

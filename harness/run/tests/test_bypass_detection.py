@@ -144,6 +144,7 @@ def test_a_port_that_was_dialed_before_the_run_is_not_exempt(nodes):
     assert nodes.found() == {"to node 1 (TCP port PORT)"}
 
 
+@pytest.mark.long
 def test_name_lookups_are_not_a_bypass(nodes, monkeypatch):
     monkeypatch.setattr(bypass_detection, "DNS_PORT", nodes.extra, raising=False)
     with socket.create_server((HOST, nodes.extra)), socket.socket(type=socket.SOCK_DGRAM) as resolver:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.machines.private_network import describe_obstacle
 from telegraft.harness.saved_runs.run_folder import RunFolder
 from telegraft.harness.workloads.history_file import HistoryFile
@@ -94,8 +95,8 @@ def command(tmp_path):
     return command
 
 
+@sampled("2-invalid-1---seed=1")
 @pytest.mark.long
-@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", ["--seed=1", "--seeds=1..1"])
 @pytest.mark.parametrize(("copies", "verdict", "status"), [(1, "unknown", 3), (2, "invalid", 1)])
 def test_verdict_is_printed_on_a_full_disk(tmp_path, command, seeds, copies, verdict, status):
@@ -108,7 +109,6 @@ def test_verdict_is_printed_on_a_full_disk(tmp_path, command, seeds, copies, ver
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 def test_violation_sets_the_exit_code_if_nothing_can_be_printed(tmp_path, command):
     with Path("/dev/full").open("w") as full:
         assert subprocess.call(command(2, "--seed=1"), cwd=tmp_path, stdout=full, stderr=full) == 1

@@ -152,6 +152,7 @@ async def test_each_observation_of_a_run_reaches_its_verdict(subject: str, obser
     assert output in reason
 
 
+@pytest.mark.long
 async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert doubts(await stopped("good", tmp_path, monkeypatch)) == ""
 

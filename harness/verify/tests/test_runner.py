@@ -47,6 +47,7 @@ async def test_verdict_of_a_plain_command_follows_its_exit_code(script, tmp_path
     assert (tmp_path / "a-b-c.log").read_text() == "== last line ==\n"
 
 
+@pytest.mark.long
 async def test_a_failure_may_name_a_shorter_command(script, tmp_path):
     code = printing({"verdict": "invalid", "reason": "", "failed_command": "only seed 7"}, 1)
     assert (await run_check(script("check", code, summarize=summarize), tmp_path)).command == "only seed 7"
@@ -57,6 +58,7 @@ async def test_a_check_that_cannot_start_is_unknown(script, tmp_path):
     assert (result.verdict, result.reason.partition(":")[0]) == ("unknown", "could not run")
 
 
+@pytest.mark.long
 async def test_a_timeout_is_unknown_and_stops_the_children_of_the_check(script, tmp_path, mock_clock):
     os.mkfifo(fifo := tmp_path / "fifo")
     code = (

@@ -9,7 +9,7 @@ import typer
 from typer.testing import CliRunner
 
 from telegraft.dev.mutation.project_copy import ProjectCopy
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cli import register
 from telegraft.harness.tests.command_lines import mistake_in
 from telegraft.harness.tests.installation import ROOT
@@ -51,6 +51,7 @@ def test_all_outputs_agree(verify, script, tmp_path, exit_codes, verdict, exit_c
     assert f"{verdict.upper()}: " in result.stderr
 
 
+@pytest.mark.long
 def test_the_table_has_the_command_of_each_check_and_the_reason_of_a_failure(verify, script):
     good, bad = script("good", "pass"), script("bad", "raise SystemExit('two leaders')")
     header, first, second, *rest = verify(stages=[[good], [bad]]).stdout.splitlines()
@@ -61,12 +62,14 @@ def test_the_table_has_the_command_of_each_check_and_the_reason_of_a_failure(ver
     assert rest[-1].startswith("INVALID: 1 of 2 checks passed, 1 failed (bad); ")
 
 
+@pytest.mark.long
 def test_a_stage_starts_after_the_one_before(verify, script, tmp_path):
     path = str(tmp_path / "trace")
     first, second = script("a", f"import time; time.sleep(0.2); open({path!r}, 'w')"), script("b", f"open({path!r})")
     assert verify("--jobs", 2, stages=[[first], [second]]).exit_code == 0
 
 
+@pytest.mark.long
 def test_sigterm_leaves_the_remaining_checks_unknown(verify, script):
     killer = script("b", "import os, time; os.kill(os.getppid(), 15); time.sleep(60)")
     result = verify("--json", stages=[[script("a", "pass")], [killer], [script("c", "pass")]])
@@ -139,6 +142,7 @@ def test_the_fault_run_is_secured_and_runs_alone_after_the_cheap_checks(tmp_path
     assert checks.lockstep(3, 1) in cheap
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [[], ["--full"]])
 def test_every_output_names_what_was_not_run(verify, script, tmp_path, options):
     junit, markdown = tmp_path / "junit.xml", tmp_path / "summary.md"
@@ -164,6 +168,7 @@ def test_a_report_that_cannot_be_written_is_a_usage_error(verify, script, tmp_pa
     assert "started" not in result.stderr
 
 
+@pytest.mark.long
 def test_the_reports_of_an_earlier_run_are_replaced_before_a_check_starts(verify, script, tmp_path):
     markdown, copy = tmp_path / "summary.md", tmp_path / "copy.md"
     markdown.write_text("## telegraft verify: valid")
@@ -223,9 +228,17 @@ async def test_a_bug_in_the_core_is_found_and_its_rule_is_named(broken_contract,
     assert result.details.startswith(f"Counterexamples:\n{broken_contract}(")
 
 
-@pytest.mark.slow
-def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
-    result = verify("--json")
+@pytest.mark.long
+@sampled("votes twice")
+def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract, monkeypatch):
+    contracts = checks.contracts
+
+    def chosen_contracts(*, quick):
+        check = contracts(quick=quick)
+        return replace(check, command=check.command + sized(f" --target {broken_contract}", ""))
+
+    monkeypatch.setattr(checks, "contracts", chosen_contracts)
+    result = verify("--json", *sized(["--only", "contracts,lockstep"], []))
     found = {check["name"]: check for check in json.loads(result.stdout)["checks"]}
     assert result.exit_code == 1
     is_named = f"contract {broken_contract} is violated" in found["contracts"]["reason"]

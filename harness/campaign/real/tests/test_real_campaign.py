@@ -61,7 +61,7 @@ def test_a_violation_that_shows_during_the_next_fault_is_traced_to_the_one_befor
     assert [fault.index for fault in faults_of(system.plans[2])] == shrunk_to(system) == [CULPRIT]
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_bug_that_recurs_in_one_run_of_four_is_shrunk_in_most_campaigns(tmp_path):
     sizes = []
     for luck in range(5):

@@ -120,7 +120,6 @@ def nodes_using(folder):
     return [line for line in processes_using(folder) if "small_store.py" in line]
 
 
-@pytest.mark.nightly
 def test_assert_valid_fails_with_the_path_of_the_report(tmp_path):
     options = {"bug": "cache"}
     with pytest.raises(AssertionError, match="INVALID: seed 1 failed") as failure:
@@ -154,7 +153,6 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
     assert not processes_using(tmp_path)
 
 
-@pytest.mark.nightly
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
     adapter = tmp_path / "never_healthy.py"
     adapter.write_text(NEVER_HEALTHY)  # a run that has started would shorten its workload, and end in time
@@ -199,7 +197,6 @@ def test_notices_of_one_subject_are_printed_once(capsys):
     assert capsys.readouterr().err == "seed 1\nseed 3\n"
 
 
-@pytest.mark.nightly
 def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
     options = ["--system", STORE, "--seeds", "1", "--nodes", "1", "--duration", "2", "--faults", "none", "--json"]
     with ExitStack() as exit_stack:

@@ -323,7 +323,7 @@ def test_mistake_in_the_file_is_a_usage_error(measure, capsys, old, new, message
     assert message in capsys.readouterr().err
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_real_campaign_finds_a_store_without_a_disk_and_passes_its_control(measure):
     status, row = measure("--rounds", "1")
     assert "| 1 of 1 |" in row

@@ -43,6 +43,7 @@ def reads_of(tmp_path, model, read, *, swaps=True):
     return classify(tmp_path / "history.jsonl", workload)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("model", MIXES)
 @pytest.mark.parametrize(
     ("read", "kind", "misses_all"),

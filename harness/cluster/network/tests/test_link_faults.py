@@ -292,6 +292,7 @@ def run_case(kind, case):
     return child.exitcode
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [Proxies, Machines, UndeclaredPeers])
 @pytest.mark.parametrize(
     "case",
@@ -313,6 +314,7 @@ def test_link_fault(kind, case):
     assert run_case(kind, case) == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case",
     [

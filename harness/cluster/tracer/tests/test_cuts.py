@@ -13,6 +13,7 @@ from threading import Barrier
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.cluster.tracer import cuts
 from telegraft.harness.cluster.tracer.cuts import ATTEMPTS, Cuts, connect_tracers
 from telegraft.harness.cluster.tracer.messages import Place, Restore
@@ -238,13 +239,14 @@ while ring.is_alive(): os.close(put('step-' + 'abcdefg'[os.urandom(1)[0] % 7], b
 """
 
 
+@sampled("calls")
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("size", "ring", "states"),
     [
         pytest.param(3, RING, STATES, id="calls"),
-        pytest.param(2, RING, STATES, id="two", marks=pytest.mark.nightly),
-        pytest.param(3, MAPPED_RING, ["kill"], id="mappings", marks=pytest.mark.nightly),
+        pytest.param(2, RING, STATES, id="two"),
+        pytest.param(3, MAPPED_RING, ["kill"], id="mappings"),
     ],
 )
 def test_cut_never_shows_a_count_without_the_one_that_has_caused_it(make_members, size, ring, states):

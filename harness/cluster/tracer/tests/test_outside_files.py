@@ -211,6 +211,7 @@ def test_scratch_files_are_named_but_hide_nothing(make_machine):
     assert machine.unjudged() == {"../f": False, "../__pycache__": False}
 
 
+@pytest.mark.external(in_gate=True)
 @pytest.mark.parametrize(
     ("mount", "body", "files", "hides_loss"),
     [

@@ -181,6 +181,7 @@ def test_files_and_volumes_need_no_path_on_the_host_and_leave_none(tmp_path):
     assert not volume.exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("arguments", [["cluster"], ["member", "1"], ["client", "true"]])
 def test_inner_stages_do_not_run_without_their_namespaces(tmp_path, arguments):
     folder = image_of(tmp_path)
@@ -200,6 +201,7 @@ def stubs(tmp_path, names):
     return {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}
 
 
+@pytest.mark.long
 def test_containers_get_a_network_that_is_removed_with_them(tmp_path):
     folder = image_of(tmp_path)
     members = []

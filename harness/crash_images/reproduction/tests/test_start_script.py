@@ -8,6 +8,7 @@ import pytest
 from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_moved", [False, True])
 def test_each_start_has_the_image_and_all_commands(tmp_path, has_moved):
     folder = tmp_path / "it's 1"
@@ -25,6 +26,7 @@ def test_each_start_has_the_image_and_all_commands(tmp_path, has_moved):
     assert directory.exists() != has_moved
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("is_in_script", "output"), [(False, b"saved"), (True, b"")])
 def test_path_of_the_folder_is_never_executed(tmp_path, is_in_script, output):
     directory = tmp_path / "node"
@@ -40,6 +42,7 @@ def test_path_of_the_folder_is_never_executed(tmp_path, is_in_script, output):
     assert not list(tmp_path.rglob("executed"))
 
 
+@pytest.mark.long
 def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
     (tmp_path / "data").mkdir()
     Launch(tmp_path / "node", [["sh", "-c", "touch $$; echo $$; cat"]]).write(tmp_path)
@@ -51,6 +54,7 @@ def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
     assert b"Stop it first" in second.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [["serve"], ["sh", "-c", "true;serve"]])
 def test_path_has_only_the_folders_of_the_programs(tmp_path, monkeypatch, command):
     for folder, name, text in [("tools", "serve", "interpret"), ("runtime", "interpret", "echo up")]:

@@ -10,7 +10,7 @@ from itertools import combinations
 import pytest
 import trio
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
@@ -98,7 +98,7 @@ async def test_a_rolling_restart_that_is_cut_short_leaves_no_node_down(autojump_
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_every_family_that_is_named_gets_its_turn(nodes):
     named = (*SYSTEM_FAULTS, *(name for name in OPTIONAL_FAULTS if name in SCHEDULED))
-    for seed in range(20):
+    for seed in range(sized(5, 20)):
         faults = draw_schedule(params(seed=seed, nodes=nodes, faults=named, fault_s=(1.0, 2.0))).faults
         assert {fault.family for fault in faults} == set(named)
         assert all(1 <= fault.count <= nodes for fault in faults)
@@ -107,7 +107,7 @@ def test_every_family_that_is_named_gets_its_turn(nodes):
 @pytest.mark.long
 @pytest.mark.parametrize(("fault_s", "duration_s"), [((25.0, 30.0), 55), ((8.0, 12.0), 20), ((6.0, 10.0), 15)])
 def test_the_leader_is_hit_however_few_faults_there_is_room_for(fault_s, duration_s):
-    for seed in range(50):
+    for seed in range(sized(15, 50)):
         faults = draw_schedule(params(seed=seed, fault_s=fault_s, duration_s=duration_s)).faults
         assert any(fault.aim == "leader" and fault.family != "client-link" for fault in faults)
 
@@ -158,6 +158,7 @@ def test_a_run_whose_traffic_bypasses_the_proxies_is_unknown(right, wrong, fault
     assert any(words in record["reason"] for words in output.split("|")), record["reason"]
 
 
+@pytest.mark.long
 async def test_orphans_are_killed_with_their_node(tmp_path):
     (tmp_path / "nodes").mkdir()
     os.mkfifo(tmp_path / "alive")
