@@ -1,7 +1,8 @@
 """Runs a Galera node like a service manager: ``python galera_node.py NODE NODES bootstrap|join SERVER ARGS...``
 
 The working directory is the data directory. A node that has data first recovers its position from InnoDB. Galera aborts
-a server whose state transfer is interrupted, so that server is started again. Any other exit reaches the harness.
+a server whose state transfer is interrupted, or that finds no group in time, so that server is started again. Any other
+exit reaches the harness.
 """
 
 import re
@@ -19,13 +20,15 @@ SYNCED = b"Shifting JOINED -> SYNCED"
 
 POSITION = re.compile(rb"Recovered position: (\S+)")
 
-INTERRUPTED_TRANSFER = re.compile(
+FAILED_JOIN = re.compile(
     rb"Will never receive state|State transfer request failed|Receiving IST failed|state transfer interrupted"
+    # This happens to a node that returns while the others are still excluding its previous process.
+    rb"|failed to form singleton view after exceeding max_install_timeouts"
 )
 
 
 def main(node: int, nodes: int, server: list[str], *, bootstraps: bool) -> int:
-    """Run the server until it exits for another reason than an interrupted transfer, and return its exit code."""
+    """Run the server until it exits for another reason than a failed join, and return its exit code."""
     for start in range(MAX_STARTS):
         flags = []
         if bootstraps and start == 0:
@@ -37,8 +40,8 @@ def main(node: int, nodes: int, server: list[str], *, bootstraps: bool) -> int:
             flags.append(f"--wsrep-start-position={position[1].decode()}")
 
         save_full_view(node, nodes)
-        code, interruption = run([*server, *flags], INTERRUPTED_TRANSFER)
-        if interruption is None:
+        code, failed_join = run([*server, *flags], FAILED_JOIN)
+        if failed_join is None:
             break
     return code
 

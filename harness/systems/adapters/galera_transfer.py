@@ -47,7 +47,12 @@ def main() -> None:
             position = flush_tables()
             send_files(outgoing)
         outgoing.write(f"{position}\n".encode())
-    print(f"continue\ndone {position}")
+        outgoing.flush()
+        print("continue", flush=True)
+
+        # The joiner closes first. A proxy drops a connection that is closed before it has looked up the sender.
+        connection.recv(1)
+    print(f"done {position}")
 
 
 def data_paths() -> list[Path]:

@@ -1,5 +1,8 @@
 """The scripts that start a Galera node and copy its state, with stand-ins for the server."""
 
+import socket
+import subprocess
+import sys
 from contextlib import chdir
 from io import BytesIO
 from pathlib import Path
@@ -7,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from telegraft.harness.systems.adapters import galera_node, galera_transfer
+from telegraft.harness.systems.system import HOST
 
 DONOR = {"ibdata1": "new\npages", "mysql/user.frm": "users", "tested/a b.ibd": ""}
 JOINER = {"ibdata1": "old pages", "mysql/dropped.frm": "table", "grastate.dat": "joiner"}
@@ -72,6 +76,22 @@ def test_a_transfer_that_ends_at_any_byte_fails_and_the_node_claims_no_position(
     assert start() == (6, [""])
 
 
+@pytest.mark.long
+def test_a_donor_stays_connected_until_the_joiner_closes_so_that_a_proxy_can_look_it_up():
+    with socket.create_server((HOST, 0)) as listener:
+        command = [sys.executable, "-I", "-S", galera_transfer.__file__, "--role=donor", "--bypass", "--gtid=group:7"]
+        command += ["--gtid-domain-id=0", f"--address={HOST}:{listener.getsockname()[1]}"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as donor:
+            assert donor.stdout.readline() == "continue\n"
+            with listener.accept()[0] as connection, connection.makefile("rb") as incoming:
+                assert galera_transfer.receive(incoming) == "group:7 0"
+                connection.settimeout(0.1)
+                with pytest.raises(TimeoutError):
+                    connection.recv(1)
+            assert donor.stdout.read() == "done group:7 0\n"
+    assert donor.returncode == 0
+
+
 def test_a_transfer_writes_nothing_outside_the_data_directory(tmp_path):
     for name in ("../outside", tmp_path / "outside"):
         with pytest.raises(ConnectionError):
@@ -80,9 +100,14 @@ def test_a_transfer_writes_nothing_outside_the_data_directory(tmp_path):
 
 
 @pytest.mark.long
-def test_a_server_rejoins_after_an_interrupted_transfer_without_a_second_bootstrap():
+@pytest.mark.parametrize(
+    "log",
+    ["Will never receive state", "failed to form singleton view after exceeding max_install_timeouts 3, giving up"],
+    ids=["transfer", "group"],
+)
+def test_a_server_rejoins_after_a_failed_join_without_a_second_bootstrap(log):
     flags = ["--wsrep-new-cluster", "--wsrep-recover", "--wsrep-start-position=group:7"]
-    assert start("Will never receive state", bootstraps=True) == (9, flags)
+    assert start(log, bootstraps=True) == (9, flags)
 
 
 @pytest.mark.long
