@@ -175,4 +175,4 @@ def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
     ann.sees("You are the first administrator.")
     ann.press("Close")
     ann.page.click("text=Log out")  # the node that served her page is down
-    ann.page.wait_for_selector("text=Create an account")
+    ann.page.wait_for_selector(".log-in")  # without "Create an account", because the first administrator closes that
