@@ -99,16 +99,14 @@ def late(recorded: Recorded, wanted: Callable[[dict[str, Any]], Any]) -> tuple[i
 
 def test_trace_of_real_nodes_under_faults_is_valid_until_it_is_corrupted(tmp_path: Path) -> None:
     options = ("--seed", "7", "--duration", sized("3", "10"), "--faults", sized("kill", "kill,pause,partition"))
-    run_dir = traced_run(tmp_path / "runs", *options, "--rate", "5")
-    result = validate([run_dir])
+    trace = trace_of(traced_run(tmp_path / "runs", *options, "--rate", "5"))
+    result = validate(written(trace, tmp_path))
     assert result.verdict == "valid", result.why
     assert result.explained == result.records > 1000
     assert result.lives > len(result.nodes) == 3
     assert result.leaders > 0
     assert result.committed > 10
 
-    trace = trace_of(run_dir)
-    assert validate(written(trace, tmp_path)).verdict == "valid"
     corruptions = [another_entry, dropped, swapped, committed_too_much, unsent]
     for spoil in sized(corruptions[:1], corruptions):
         spoilt = deepcopy(trace)
@@ -120,7 +118,8 @@ def test_trace_of_real_nodes_under_faults_is_valid_until_it_is_corrupted(tmp_pat
 
 def test_real_nodes_that_forget_their_votes_are_caught(tmp_path: Path) -> None:
     """A node that was killed after it had voted restarts without the vote, whether a candidate profits or not."""
-    options = ("--bug", "lost-vote", "--seed", "3", "--duration", sized("3", "12"), "--faults", "kill", "--rate", "5")
+    options = ("--bug", "lost-vote", "--seed", "3", "--faults", "kill", "--rate", "5")
+    options += sized(("--duration", "3", "--nodes", "1"), ("--duration", "12"))
     result = validate([traced_run(tmp_path, *options)])
     assert result.verdict == "invalid", result.why
     assert "no image of its disk is" in result.why

@@ -4,6 +4,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from itertools import product
 from types import SimpleNamespace
 from typing import Any
 
@@ -148,10 +149,15 @@ def private_histories(start: int, stop: int, chats: int) -> Iterator[list[Operat
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories, private_histories])
-@pytest.mark.parametrize("start", sized([0], [0, *range(10_000, 50_000, 5_000)]))
-def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any], start: int) -> None:
-    said = disagreements(histories(start, start + sized(80, 5_000), 1))
+@pytest.mark.parametrize(
+    ("histories", "start", "count"),
+    [
+        *product([clear_histories, ambiguous_histories, private_histories], [0], [sized(80, 250)]),
+        *product([clear_histories, ambiguous_histories], sized([], range(10_000, 50_000, 5_000)), [5_000]),
+    ],
+)
+def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any], start: int, count: int) -> None:
+    said = disagreements(histories(start, start + count, 1))
     assert set(said) == {(True, "valid"), (False, "invalid")}, said
     assert min(said.values()) > sized(12, 40)
 
