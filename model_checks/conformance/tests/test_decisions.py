@@ -17,6 +17,7 @@ import pytest
 from msgspec import Struct
 from msgspec.structs import replace
 
+from telegraft.dev.sizes import sampled
 from telegraft.impl import raft
 from telegraft.impl.raft import divergence
 from telegraft.impl.raft.core import Core
@@ -419,6 +420,7 @@ EQUIVALENT = {
 """The changes that leave every result as it is."""
 
 
+@sampled("Progress.denied", "contradiction: entry.index")
 @pytest.mark.parametrize("mutant", list(detector_mutants()), ids=lambda mutant: mutant.name)
 def test_changed_condition_of_a_detector_fails_unless_it_is_equivalent(mutant, monkeypatch):
     monkeypatch.setattr(mutant.function, "__code__", mutant.code())

@@ -125,6 +125,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
 
 
 @pytest.mark.long
+@sampled("IDLE_MS", "MAX_FILES", "RETENTION_MS")
 @pytest.mark.parametrize("error", [-1, 1])
 @pytest.mark.parametrize(
     ("module", "limit", "scenario"),
