@@ -111,7 +111,7 @@ class Coverage:
                 name: [took, self.sources.executed(marks)] for name, (took, marks) in answer.get("tests", {}).items()
             }
             if not tests:
-                return  # the file fails on instrumented sources, or all its tests are slow
+                return  # the file fails on instrumented sources, or none of its tests is quick
             paths = {path for _, blocks in tests.values() for path in blocks}
             known = {"sources": {path: self.sources.digests[path] for path in sorted(paths)}, "tests": tests}
             stored.parent.mkdir(parents=True, exist_ok=True)

@@ -9,6 +9,8 @@ import trio
 
 from telegraft.dev import api_fuzzing
 from telegraft.dev.api_fuzzing import command, create_fixtures, environment, register
+from telegraft.dev.sizes import sized
+from telegraft.harness.bench.load.cluster import temporary_cluster
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.auth import passwords
 from telegraft.impl.api.tests.fake_service import FakeCluster
@@ -18,9 +20,11 @@ from telegraft.impl.http import header_formats
 from telegraft.impl.http.server import serve
 from telegraft.impl.plugin.process import PluginProcess
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.long
 
 FEW = ("--phases", "fuzzing", "--max-examples", "2", "--generation-deterministic", "--no-shrink")
+SAMPLE = ("send", "read", "log_in", "download_file", "post_to_webhook", "custom_command")
+OPERATIONS = sized([f"--include-operation-id={name}" for name in SAMPLE], [])
 
 
 @pytest.fixture
@@ -41,7 +45,7 @@ async def test_fuzzed_responses_match_the_openapi_description(tmp_path, cheap_ha
         url = f"http://{address}"
         named, _ = await trio.to_thread.run_sync(register, url, "ann")
         known = await trio.to_thread.run_sync(create_fixtures, url, "ann", named)
-        words = command(tmp_path, url, named, known, *FEW)
+        words = command(tmp_path, url, named, known, *FEW, *OPERATIONS)
         done = await trio.run_process(words, cwd=tmp_path, env=environment(), capture_stdout=True, check=False)
         nursery.cancel_scope.cancel()
     service.machine.close()
@@ -59,6 +63,7 @@ def test_the_second_caller_waits_if_the_tool_has_used_up_the_logins_of_its_addre
         return True, {"POST /v1/sessions"}
 
     monkeypatch.setattr(api_fuzzing, "fuzz", use_up_the_attempts)
+    monkeypatch.setattr(api_fuzzing, "temporary_cluster", lambda nodes, _: temporary_cluster(sized(1, nodes), None))
     monkeypatch.setattr(sys, "argv", ["api_fuzzing", "1"])
     assert api_fuzzing.main() == 0
     assert callers == [header_formats.USER_HEADER, "Authorization"]

@@ -7,6 +7,8 @@ import sys
 import pytest
 from conftest import catch_ignored_signals
 
+pytestmark = pytest.mark.long
+
 STOPPING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 TELL = "import signal, sys; print([int(n) for n in map(int, sys.argv[1:]) if signal.getsignal(n) is signal.SIG_IGN])"
 

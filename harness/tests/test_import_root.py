@@ -35,7 +35,6 @@ def test_real_paths_select_tests(cwd, arguments, is_collected):
     assert any(line.startswith(f"{FILE}::") for line in done.stdout.splitlines()) == is_collected
 
 
-@pytest.mark.nightly
 def test_another_checkout_is_not_tested_with_the_code_of_this_one(tmp_path):
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     (tmp_path / "spec").mkdir()

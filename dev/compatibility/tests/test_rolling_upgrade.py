@@ -12,10 +12,13 @@ from telegraft.dev.compatibility import rolling_upgrade
 from telegraft.dev.compatibility.stored_formats import last_released
 from telegraft.dev.compatibility.tests.embedded_cluster import EmbeddedCluster
 from telegraft.dev.compatibility.tests.last_release import LAST_RELEASE, install_or_skip
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.bench.framework import python
 from telegraft.harness.bench.load.audited_writes import STEPS, Writer
 from telegraft.harness.bench.load.cluster import Endpoints
 from telegraft.harness.bench.load.workloads import new_run_id
+
+LIGHT_LOAD = {"CLIENTS": 6, "PHASE_SUCCESSES": 4}
 
 OTHER_DIGEST = """
 import hashlib, types
@@ -37,15 +40,10 @@ def program(tmp_path_factory):
     return install_or_skip(tmp_path_factory.mktemp("release"))
 
 
-@pytest.fixture
-def light_load(monkeypatch):
-    monkeypatch.setattr(rolling_upgrade, "CLIENTS", 6)
-    monkeypatch.setattr(rolling_upgrade, "PHASE_SUCCESSES", 4)
-
-
 @pytest.mark.long
-@pytest.mark.usefixtures("light_load")
-def test_cluster_of_the_last_release_is_upgraded_under_load(program):
+def test_cluster_of_the_last_release_is_upgraded_under_load(program, monkeypatch):
+    for name, light in LIGHT_LOAD.items():
+        monkeypatch.setattr(rolling_upgrade, name, sized(light, getattr(rolling_upgrade, name)))
     assert rolling_upgrade.main([str(program)]) == ExitCode.VALID
 
 
@@ -68,13 +66,8 @@ def test_embedded_service_of_the_last_release_is_upgraded(program, tmp_path, map
         cluster.use("after the retry")
 
 
-@pytest.mark.nightly
-def test_command_upgrades_the_last_release_under_its_full_load(program):
-    subprocess.run(python("-m", "telegraft.dev.compatibility.rolling_upgrade", str(program)), check=True)
-
-
-@pytest.mark.nightly
-@pytest.mark.usefixtures("light_load")
+@pytest.mark.long
+@sampled("digest")
 @pytest.mark.parametrize(
     ("change", "exit_code", "clue"),
     [
@@ -90,12 +83,15 @@ def test_change_that_is_harmless_among_new_nodes_fails_the_upgrade(
     monkeypatch.setattr(
         rolling_upgrade, "THIS_RELEASE", python("-c", f"{change}from telegraft.impl.__main__ import main; main()")
     )
-    monkeypatch.setattr(rolling_upgrade, "PHASE_TIMEOUT_S", 30.0)
+    for name, light in LIGHT_LOAD.items():
+        monkeypatch.setattr(rolling_upgrade, name, light)
+    if change == OTHER_PEER_PROTOCOL:  # only this failure ends with a timeout
+        monkeypatch.setattr(rolling_upgrade, "PHASE_TIMEOUT_S", 30.0)
     assert rolling_upgrade.main([str(program)]) == exit_code
     assert clue in "".join(capsys.readouterr())
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_last_release_runs_its_own_code(program):
     source = "import inspect, telegraft.impl.runtime.formats as module; print(module.FORMAT, inspect.getfile(module))"
     output = subprocess.check_output([program.with_name("python"), "-P", "-c", source], text=True)
@@ -121,6 +117,7 @@ def test_table_of_formats_names_the_commit_of_the_last_release():
     assert set(LAST_RELEASE.commit) <= set("0123456789abcdef")
 
 
+@pytest.mark.long
 def test_upgrade_is_reported_as_not_run_without_the_commit(tmp_path, monkeypatch):
     monkeypatch.setenv("GIT_DIR", str(tmp_path))
     with pytest.raises(pytest.skip.Exception, match="NOT RUN"):

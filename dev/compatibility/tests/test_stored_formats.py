@@ -16,19 +16,23 @@ from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage import codec
 
 
-def test_code_stores_the_newest_recorded_format():
-    found = "\n".join(problems(current(), recorded()))
+@pytest.fixture(scope="module")
+def now():
+    return current()
+
+
+def test_code_stores_the_newest_recorded_format(now):
+    found = "\n".join(problems(now, recorded()))
     assert not found, found
 
 
-def test_each_format_is_documented_with_its_version():
+def test_each_format_is_documented_with_its_version(now):
     page = (ROOT / "docs" / "reference" / "compatibility.md").read_text(encoding="utf-8")
-    for release in (*recorded(), current()):
+    for release in (*recorded(), now):
         assert f"| {release.format} | {release.version} |" in page, "docs/reference/compatibility.md: add a row"
 
 
-def test_released_version_gets_no_other_format():
-    now = current()
+def test_released_version_gets_no_other_format(now):
     formats = {release.format for release in stored_formats.released_commits() if release.version == now.version}
     assert formats <= {now.format}, f"{now.version} is released: raise the version in pyproject.toml"
 

@@ -6,7 +6,7 @@ from telegraft.dev.mutation.chat_check import check_mutants
 from telegraft.dev.mutation.mutants import mutants_of
 from telegraft.dev.mutation.runner import BaselineFailed
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.long
 
 SOURCE = b"""
 def compared(a):

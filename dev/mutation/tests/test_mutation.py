@@ -84,6 +84,8 @@ def test_mutant_ids_survive_moved_lines_and_changes_to_other_functions():
 
 def test_each_block_of_a_function_is_marked():
     source = b'''"""Words."""
+from __future__ import annotations
+
 def f(a):
     """Words."""
     if a:
@@ -173,7 +175,7 @@ def test_crash_of_the_command_exits_as_unknown(shop, monkeypatch):
     assert ended.value.code == 3
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_survivors_are_reported_and_other_mutants_are_killed(shop, capsys):
     assert command.main(["shop", "--seed", "1", "--changes", "100", "--jobs", "1"]) == 0
     printed = capsys.readouterr().out
@@ -184,7 +186,7 @@ def test_survivors_are_reported_and_other_mutants_are_killed(shop, capsys):
     assert (shop / "shop" / "prices.py").read_text() == PRICES
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_a_mutant_that_hangs_a_test_is_killed(shop):
     (shop / "shop" / "tests" / "test_prices.py").write_text("def test_hangs():\n    while True:\n        pass\n")
 
@@ -198,7 +200,7 @@ def test_a_mutant_that_hangs_a_test_is_killed(shop):
     assert trio.run(answer)["status"] != 0
 
 
-@pytest.mark.nightly
+@pytest.mark.long
 def test_the_same_seed_draws_the_same_mutants(shop):
     drawn = [[change.id for _, change in runner.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
     assert drawn[0] != drawn[1]

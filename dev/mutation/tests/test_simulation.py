@@ -5,7 +5,7 @@ import pytest
 from telegraft.dev.mutation.mutants import mutants_of
 from telegraft.dev.mutation.simulation import BaselineFailed, simulate_mutants
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.long
 
 SOURCE = b"""
 def checked(a):

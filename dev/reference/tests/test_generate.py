@@ -64,10 +64,15 @@ def test_every_key_and_variable_of_a_system_file_has_a_description_of_up_to_thre
     assert [name for name, text in descriptions if not 1 <= len(re.findall(r"\.(\s|$)", text)) <= 3] == []
 
 
-def test_page_of_the_system_file_has_a_row_for_every_key_and_variable():
+@pytest.fixture(scope="module")
+def system_file_page():
+    return current_text("system_file.md")
+
+
+def test_page_of_the_system_file_has_a_row_for_every_key_and_variable(system_file_page):
     of_requests = [name for kind in REQUESTS.values() for name in kind.variables]
     names = [*variables.NAMES, variables.STEPS, *variables.OF_LOAD, *variables.OF_CHECK, *of_requests]
-    rows = re.findall(r"^\| `(\S+)` \|", current_text("system_file.md"), re.MULTILINE)
+    rows = re.findall(r"^\| `(\S+)` \|", system_file_page, re.MULTILINE)
     assert set(rows) == {*system_file_keys(), *REQUESTS, *(f"${name}" for name in names)}
 
 
@@ -82,8 +87,8 @@ def test_page_of_the_system_file_has_a_row_for_every_key_and_variable():
         "| `restart` | boolean | `false` |",
     ],
 )
-def test_row_of_a_key_has_its_type_bounds_and_default(row):
-    assert row in current_text("system_file.md")
+def test_row_of_a_key_has_its_type_bounds_and_default(row, system_file_page):
+    assert row in system_file_page
 
 
 def test_limits_in_the_descriptions_of_keys_are_those_of_the_code():

@@ -2,8 +2,8 @@
 
 The commands are those of the wheel, installed without extras. Each must work there, or name the extra that it needs.
 
-The ``smoke`` marker names the commands that a test runs. A test in the default tier fails if a command is run neither
-here nor by a tutorial (``test_tutorials``).
+``runs`` names the commands that a test runs. A quick test fails if a command is run neither here nor by a tutorial
+(``test_tutorials``).
 """
 
 import json
@@ -26,6 +26,7 @@ import tomli_w
 import typer.main
 
 from telegraft import SyncClient
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.local_cluster import contiguous_ports
 from telegraft.harness.tests.manual.tutorial_runner import DOCS, is_run_by_a_page
@@ -33,6 +34,14 @@ from telegraft.impl.cli.app import build
 
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"
+
+QUICK_BENCHMARKS = {
+    "bench core": "--trials 1 --quick",
+    "bench model": "--jobs 1 --quick",
+    "bench check": "--only reading --quick",
+    "bench client": "--quick",
+    "bench harness": "--system chat --rounds 1 --duration 2",
+}
 
 
 class Shell:
@@ -132,7 +141,7 @@ def commands_of(command, *path):
 
 
 def test_every_command_has_a_smoke_test():
-    covered = set().union(*RUN_BY.values())
+    covered = set(QUICK_BENCHMARKS).union(*RUN_BY.values())
     commands = commands_of(typer.main.get_command(build()))
     assert covered | set(filter(is_run_by_a_page, commands)) == commands
 
@@ -198,7 +207,7 @@ def test_manual_prints_an_installed_page(shell):
 @pytest.mark.long
 @runs("harness day")
 def test_scripted_day_passes(shell):
-    record = shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")
+    record = shell.json(f"harness day --seed 2 --duration-scale {sized(0.02, 0.1)} --markdown summary.md")
     assert (record["day_passed"], record["crashes"], record["problems"]) == (True, [], [])
     assert record["filled"]["audited"] == record["filled"]["messages"] > 0
     transfer = next(phase for phase in record["phases"] if phase["name"].startswith("transfer"))
@@ -207,28 +216,26 @@ def test_scripted_day_passes(shell):
     assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 
-@pytest.mark.nightly
 @runs("harness run", "certs")
 def test_secured_run_is_valid_and_writes_ci_reports(shell):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
-    record = shell.json("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
+    size = sized("--duration 5 --nodes 1 --faults none --no-report", "--duration 15")
+    record = shell.json(f"harness run --secured --seed 6 {size} --junit junit.xml --markdown summary.md")
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("1", "0", "0")
     assert "telegraft harness run: valid" in (shell.folder / "summary.md").read_text()
 
 
-@pytest.mark.nightly
 @runs("harness run", "harness replay")
 def test_an_injected_bug_is_found_and_replayed(shell):
-    line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --junit junit.xml"
+    line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --no-report --junit junit.xml"
     assert shell.json(line, exit_code=1)["verdict"] == "invalid"
     assert "--bug open-door" in ElementTree.parse(shell.folder / "junit.xml").find(".//failure").text
     assert shell.json("harness replay runs/latest --no-report", exit_code=1)["seed"] == 1
 
 
-@pytest.mark.nightly
 @runs("harness simulate")
 def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     """Two seeds pass, but cannot reach every required event."""
@@ -238,12 +245,12 @@ def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
 
 
-@pytest.mark.nightly
 @runs("harness run", "harness new-system")
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
-    assert shell.json("harness run --system chat --seed 1 --duration 8 --faults kill --no-report")["faults"]["kill"] > 0
+    size = sized("--duration 4 --nodes 1", "--duration 8")
+    assert shell.json(f"harness run --system chat --seed 1 {size} --faults kill --no-report")["faults"]["kill"] > 0
 
 
 @runs("model explore", "model replay", "model why")
@@ -255,7 +262,6 @@ def test_path_from_the_state_browser_can_be_replayed(shell):
     assert "Timeout" in shell.run("model why path.json 'Timeout(2)'")
 
 
-@pytest.mark.nightly
 @runs("bench load", "bench compare", "bench peers")
 def test_load_results_can_be_saved_and_compared(shell):
     short = "--workload send --clients 2 --duration 0.5 --warm-up 0"
@@ -267,7 +273,6 @@ def test_load_results_can_be_saved_and_compared(shell):
         shell.run(f"bench peers {short} --rounds 1", exit_code=2, error="`peers` extra")
 
 
-@pytest.mark.nightly
 @runs("bench growth")
 def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     found = shell.json("bench growth --quick --messages 300")
@@ -275,7 +280,6 @@ def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
 
 
-@pytest.mark.nightly
 @runs("bench files")
 def test_benchmark_of_files_stores_and_downloads_them(shell):
     found = shell.json("bench files --mib 25 --rounds 1 --duration 0.2")
@@ -284,12 +288,11 @@ def test_benchmark_of_files_stores_and_downloads_them(shell):
     assert figures["download, 1 user"]["value"] > 0
 
 
-@pytest.mark.nightly
-@runs("bench core", "bench model", "bench check", "bench client", "bench harness")
-def test_quick_benchmarks_report_figures(shell):
-    for line in ("core --trials 1", "model --jobs 1", "check --only reading", "client"):
-        assert shell.json(f"bench {line} --quick")["figures"]
-    assert shell.json("bench harness --system chat --rounds 1 --duration 2")["figures"]
+@pytest.mark.long
+@sampled("bench check", "bench client")
+@pytest.mark.parametrize("command", QUICK_BENCHMARKS)
+def test_quick_benchmarks_report_figures(shell, command):
+    assert shell.json(f"{command} {QUICK_BENCHMARKS[command]}")["figures"]
 
 
 @runs("cluster up", "chat", "send")

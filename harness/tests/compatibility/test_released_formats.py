@@ -305,6 +305,7 @@ def restore_released(released: Path, tmp_path: Path, *, keep_tokens: bool):
     return expected
 
 
+@sampled("format_2_70af380", "format_7", max(RELEASED, key=format_of).name)
 async def test_restore_of_a_released_backup_ends_its_tokens_and_changes_nothing_else(
     released: Path, tmp_path: Path, virtual_clock
 ):

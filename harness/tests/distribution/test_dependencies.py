@@ -46,6 +46,7 @@ def undeclared_imports(source: str, declared: set[str]) -> set[str]:
     return undeclared(plain + [node.module for node in nodes if isinstance(node, ast.ImportFrom) and not node.level])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("package", FOLDERS)
 def test_every_imported_library_is_declared(package: str) -> None:
     everything = names(REQUIRED).union(*map(names, EXTRAS.values()))

@@ -95,7 +95,7 @@ def module_name(file: str) -> str:
 
 
 def test_no_module_refers_to_one_that_the_wheel_leaves_out(sources: dict[str, str]):
-    """This also covers imports inside of functions, and modules that run as child processes."""
+    """This also covers lazy imports, and modules that run as child processes."""
     files = (file.relative_to(ROOT).as_posix() for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
     left_out = {module_name(f"telegraft/{file}") for file in files} - set(map(module_name, sources))
     assert {"telegraft.dev", "telegraft.dev.mutation", "telegraft.dev.nightly"} <= left_out
@@ -137,11 +137,10 @@ print(json.dumps(missing))
     assert json.loads(run("python", "-c", program, *modules)) == NEEDS_A_LIBRARY
 
 
-@pytest.mark.nightly
-def test_the_tools_of_a_checkout_name_what_they_lack(run, installation, tmp_path: Path):
+@pytest.mark.parametrize("line", TOOLS)
+def test_the_tools_of_a_checkout_name_what_they_lack(run, installation, tmp_path: Path, line: str):
     variables = installation.variables(tmp_path) | {"PYTHONPATH": str(ROOT / "src")}
-    for line, lack in TOOLS.items():
-        assert lack in run("python", "-m", *f"telegraft.dev.{line}".split(), variables=variables, exit_codes=(2, 3))
+    assert TOOLS[line] in run("python", "-m", *f"telegraft.dev.{line}".split(), variables=variables, exit_codes=(2, 3))
 
 
 def test_the_wheel_has_every_page_of_the_manual(wheel: Path):
@@ -178,7 +177,6 @@ def test_pytest_plugin_loads_from_a_target_folder(run, installation, tmp_path: P
     run("python", "-m", "pytest", "--setup-plan", "-W", "error", variables=variables)
 
 
-@pytest.mark.nightly
 def test_the_checks_of_verify_run_when_installed(run, tmp_path: Path):
     write_files(tmp_path, USER_MODULES)
     program = """
@@ -192,7 +190,6 @@ for check in one_run, checks.model("election", "ci"):
     assert run("python", "-c", program).split() == ["valid", "valid"]
 
 
-@pytest.mark.nightly
 def test_a_users_pytest_and_mypy_accept_the_package(run, tmp_path: Path):
     source = """
 from linearizability import Verdict

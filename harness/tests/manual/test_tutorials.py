@@ -9,18 +9,24 @@ import subprocess
 
 import pytest
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.tests.installation import USER_MODULES, write_files
 from telegraft.harness.tests.local_cluster import contiguous_ports
 from telegraft.harness.tests.manual.tutorial_runner import DOCS, PAGES, follow
 
 FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
+PROTOCOL_TUTORIAL = DOCS / "conformance/own_protocol.md"
+OTHER_PAGES = [page for page in PAGES if page not in (FAULTS_TUTORIAL, PROTOCOL_TUTORIAL)]
 
 HARNESS_SECTION = "## Break a server, and check its steps"
-"""From here on, the tutorial on protocols takes a minute, and has a test of its own."""
+"""From here on, the tutorial on protocols needs a private network."""
+
+CORRECTION = "Require both votes"
+"""From here on, the tutorial on protocols repeats its longest run without the bug."""
 
 README_EXAMPLE = "## Test other software"
+"""Before this, the README runs the demo twice for 30 s. The tutorial on faults has a shorter demo."""
 
 
 def on_free_ports(page):
@@ -31,10 +37,10 @@ def on_free_ports(page):
 
 
 @pytest.mark.long
-@sampled("chat/", "histories/", "embedding/", "models", "own_protocol")
-@pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
+@sampled("chat/", "histories/", "embedding/", "models")
+@pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in OTHER_PAGES])
 def test_commands_print_what_the_page_shows(name, installation, tmp_path):
-    page = (DOCS / name).read_text("utf-8").partition(HARNESS_SECTION)[0]
+    page = (DOCS / name).read_text("utf-8")
     if "curl " in page and shutil.which("curl") is None:
         pytest.skip("this page needs curl (Debian: apt install curl)")
     if name == "faults/libraries.md" and (obstacle := private_network.describe_obstacle()):
@@ -47,31 +53,27 @@ def test_commands_print_what_the_page_shows(name, installation, tmp_path):
 
 
 @pytest.mark.long
-def test_the_example_of_the_readme_finds_its_bug(installation, tmp_path):
+def test_the_examples_of_the_readme_find_their_bugs(installation, tmp_path):
     readme = (DOCS.parent / "README.md").read_text("utf-8")
     assert f"```toml\n{(DOCS / 'examples/stores/dbm.toml').read_text('utf-8')}```" in readme
 
     if obstacle := private_network.describe_obstacle():
         pytest.skip(obstacle)
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
-    follow(readme[readme.index(README_EXAMPLE) :], tmp_path, installation.variables(tmp_path))
+    follow(sized(readme[readme.index(README_EXAMPLE) :], readme), tmp_path, installation.variables(tmp_path))
     record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
     assert "search-ended-early" in [hint["code"] for hint in record["coded_hints"]]
 
 
 @pytest.mark.long
-@pytest.mark.nightly
-def test_the_demo_of_the_readme_is_valid_and_finds_its_injected_bug(installation, tmp_path):
-    readme = (DOCS.parent / "README.md").read_text("utf-8")
-    follow(readme[: readme.index(README_EXAMPLE)], tmp_path, installation.variables(tmp_path))
-
-
-@pytest.mark.long
-@pytest.mark.nightly
 def test_harness_finds_the_bug_in_the_tutorial_on_protocols(installation, tmp_path):
+    page = PROTOCOL_TUTORIAL.read_text("utf-8")
+    write_files(tmp_path, USER_MODULES)
+    variables = installation.variables(tmp_path)
     if obstacle := private_network.describe_obstacle():
+        follow(page[: page.index(HARNESS_SECTION)], tmp_path, variables)
         pytest.skip(obstacle)
-    follow((DOCS / "conformance/own_protocol.md").read_text("utf-8"), tmp_path, installation.variables(tmp_path))
+    follow(sized(page[: page.index(CORRECTION)], page), tmp_path, variables)
 
 
 @pytest.mark.long
@@ -121,6 +123,7 @@ def test_requests_of_the_http_guide_get_the_shown_responses(installation, tmp_pa
     follow(on_free_ports(guide), tmp_path, installation.variables() | {"TMPDIR": str(tmp_path)})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("session", "message"),
     [
@@ -162,6 +165,7 @@ $ echo $?
 """
 
 
+@pytest.mark.long
 def test_session_keeps_its_state_between_commands_and_stops_its_jobs(tmp_path):
     follow(SAMPLE, tmp_path)
     with pytest.raises(ProcessLookupError):

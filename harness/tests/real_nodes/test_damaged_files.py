@@ -186,7 +186,14 @@ def test_table_has_every_file_of_a_data_directory(scenes):
         assert {name for file in FILES for name in names_of(file, files)} == set(files)
 
 
-@sampled("flipped")
+@sampled(
+    "3 of 3-flipped",
+    "1 of 1-flipped",
+    "segment on 1 of 3-flipped",
+    "segment on 2 of 3-flipped",
+    "snapshots/* on 1 of 3-flipped",
+    "chat.db on 1 of 3-flipped",
+)
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize(("file", "damaged", "voters"), CASES)
 def test_damaged_file_loses_no_write_that_has_a_copy(scenes, tmp_path, capfd, file, damaged, voters, damage):

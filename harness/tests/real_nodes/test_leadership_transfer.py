@@ -14,11 +14,13 @@ import pytest
 import trio
 
 from telegraft.harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
-from telegraft.harness.chat.cluster import Cluster, prepare_direct
+from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, prepare_direct
 from telegraft.harness.run.machine_load import LoadMonitor
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
 from telegraft.impl.client.http.connections import open_http
+
+pytestmark = pytest.mark.long
 
 ELECTION_TICKS = 150
 TICK_MS = 10
@@ -98,6 +100,7 @@ async def ended(folder: Path, *, planted: bool = False) -> Ended:
     cluster = prepare_direct(folder, nodes=3, name="handover", options=options)
     for node in cluster.nodes.values():
         node.move_on_after = lambda seconds: trio.move_on_after(PATIENCE_S)
+        node.segment_bytes = SEGMENT_BYTES  # formats the directory without another process
     if planted:
         for node in cluster.nodes.values():
             program = [sys.executable, "-P", "-m", "telegraft.harness.tests.real_nodes.node_without_transfer"]
@@ -111,7 +114,6 @@ async def ended(folder: Path, *, planted: bool = False) -> Ended:
         cluster.kill_now()
 
 
-@pytest.mark.long
 async def test_at_sigterm_a_leader_transfers_leadership_before_it_exits_and_no_call_is_lost(tmp_path: Path) -> None:
     seen = await ended(tmp_path)
     assert seen.in_order
@@ -120,7 +122,6 @@ async def test_at_sigterm_a_leader_transfers_leadership_before_it_exits_and_no_c
     assert seen.read_back == seen.answered
 
 
-@pytest.mark.slow
 async def test_the_log_of_a_leader_that_exits_at_once_shows_no_transfer(tmp_path: Path) -> None:
     seen = await ended(tmp_path, planted=True)
     assert seen.in_order

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from telegraft.dev.sizes import sampled
 from telegraft.harness.tests.command_process import telegraft
 from telegraft.harness.tests.local_cluster import Cluster
 
@@ -82,7 +83,9 @@ def logged(folder: Path, number: int) -> list[dict[str, Any]]:
     return [json.loads(line) for line in lines if line.startswith("{")]
 
 
-def remove_the_leader(cluster: Cluster, *, through_itself: bool) -> None:
+@sampled("itself")
+@pytest.mark.parametrize("through_itself", [False, True], ids=["through another node", "through itself"])
+def test_the_leader_is_removed(cluster: Cluster, through_itself: bool) -> None:
     with cluster.up("--no-restart"):
         leader = cluster.leader()
         stay = tuple(number for number in (1, 2, 3) if number != leader)
@@ -102,13 +105,3 @@ def remove_the_leader(cluster: Cluster, *, through_itself: bool) -> None:
         assert cluster.call(heir, "GET", "/v1/status")["term"] == term + 1
         cluster.wait(lambda: cluster.call(leader, "GET", "/v1/status")["membership"] == "removed")
         assert load.lost(stay[0]) == load.lost(stay[1]) == set()
-
-
-@pytest.mark.slow
-def test_the_leader_is_removed_through_another_node(cluster: Cluster) -> None:
-    remove_the_leader(cluster, through_itself=False)
-
-
-@pytest.mark.nightly
-def test_the_leader_is_removed_through_itself(cluster: Cluster) -> None:
-    remove_the_leader(cluster, through_itself=True)

@@ -20,12 +20,15 @@ from typing import Any
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.tests.command_process import telegraft
 from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
 from telegraft.impl.cli.cluster.dev_cluster import node_command
 
-NO_LEADER_FOR_S = 4.0
-"""Many election timeouts (0.3 to 0.6 s): who could elect somebody would have."""
+pytestmark = pytest.mark.long
+
+NO_LEADER_FOR_S = sized(2.0, 4.0)
+"""Several election timeouts (0.3 to 0.6 s): who could elect somebody would have."""
 
 
 @contextmanager
@@ -108,7 +111,6 @@ def script(tmp_path: Path) -> Script:
     return Script(tmp_path)
 
 
-@pytest.mark.slow
 def test_cluster_up_does_not_bootstrap_a_node_again(script: Script) -> None:
     """Nodes 2 and 3 go on, with all that was acknowledged; node 1 stays down, and the printed way replaces it."""
     script.acknowledge_on_two()
@@ -136,7 +138,6 @@ def test_cluster_up_does_not_bootstrap_a_node_again(script: Script) -> None:
         assert cluster.call(1, "GET", "/v1/status")["membership"] == "voter"
 
 
-@pytest.mark.slow
 def test_an_initial_member_that_is_bootstrapped_again_cannot_vote(script: Script) -> None:
     """Whatever its operator does: node 3, which was away, does not elect with it, and everything is there again with
     node 2."""
@@ -145,13 +146,13 @@ def test_an_initial_member_that_is_bootstrapped_again_cannot_vote(script: Script
     assert done.returncode == 0, done.stderr
     with node(script.folders[1]), node(script.folders[3]):
         script.nobody_leads(1, 3)
-        (refused,) = script.logged(3, "a peer is refused")
+        (refused,) = script.cluster.wait(lambda: script.logged(3, "a peer is refused"))
         assert refused["peer"] == 1
         assert "telegraft member remove 1" in refused["do"]
+        script.cluster.wait(lambda: script.cluster.call(1, "GET", "/v1/status")["membership"] == "superseded")
         status, words = script.answer(1, "/readyz")
         assert status == 503
         assert "Another data directory has superseded" in words
-        assert script.cluster.call(1, "GET", "/v1/status")["membership"] == "superseded"
         assert 'telegraft_network_refused_streams_total{peer="1"}' in script.answer(3, "/metrics")[1]
         with node(script.folders[2]):
             script.cluster.wait(lambda: script.leader_seen_by(3) == 2)
