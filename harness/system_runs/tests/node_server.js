@@ -7,6 +7,7 @@ async function main() {
   const journal = await fs.open("journal", "a+");
   const directory = await fs.open(".", "r");
   await directory.sync();
+  await directory.close();
   const lines = (await fs.readFile("journal", "utf8")).split("\n");
   const pairs = lines.filter(Boolean).map((line) => JSON.parse(line));
 

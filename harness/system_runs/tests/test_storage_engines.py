@@ -63,11 +63,12 @@ def run(mode, out, arguments, seed=1):
     return run_harness([*flags, "--system", ADAPTER, "--option", f"engine={mode}"])
 
 
-def run_seeds(mode, out):
+def run_seeds(mode, out, clients=8):
     skip_if_missing(mode)
     # With five syncs per commit, a rollback journal needs longer for the 200 operations of a valid run.
     duration_s = 20 if mode == "sqlite-delete-extra" else sized(3, 8)
-    records = [run(mode, out, f"{POWER_LOSS} --duration {duration_s} --no-report", seed) for seed in SEEDS]
+    arguments = f"{POWER_LOSS} --duration {duration_s} --clients {clients} --no-report"
+    records = [run(mode, out, arguments, seed) for seed in SEEDS]
     faults = sum(record["faults"]["kill"] for record in records)
     during_sync = sum(record["power_losses_during_sync"] for record in records)
     verdicts = dict(Counter(record["verdict"] for record in records))
@@ -82,7 +83,7 @@ def test_a_safe_mode_is_valid_with_every_seed(mode, tmp_path):
 
 @pytest.mark.parametrize("mode", UNSAFE)
 def test_an_unsafe_mode_is_invalid_with_every_seed(mode, tmp_path):
-    assert {record["verdict"] for record in run_seeds(mode, tmp_path)} == {"invalid"}
+    assert {record["verdict"] for record in run_seeds(mode, tmp_path, clients=sized(2, 8))} == {"invalid"}
 
 
 @pytest.mark.external
@@ -127,7 +128,8 @@ def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
 
 
 def test_a_disk_fault_that_meets_no_sync_makes_the_run_unknown(tmp_path):
-    record = run("sqlite-wal-off", tmp_path, "--faults disk-slow,disk-failing --duration 2 --no-report")
+    arguments = f"--faults disk-slow,disk-failing --duration 2 --clients {sized(2, 8)} --no-report"
+    record = run("sqlite-wal-off", tmp_path, arguments)
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["disk-slow", "disk-failing"])
     assert all("missed: there was no sync" in note for note in record["fault_notes"])
 

@@ -18,7 +18,8 @@ SEND = 'exec 3<>"/dev/tcp/$1/$2" && printf "%b\\n" "$3" >&3 && head -n 1 <&3'
 ADD = r"bash send.sh $HOST $PORT 'POST /k/$UNIQUE HTTP/1.0\n'"
 DUPLICATES = """sh -c 'bash send.sh db 7000 "read k" | grep -o "[0-9]*" | sort | uniq -d | sed "s/^/<b>twice /"'"""
 
-SMOKE = ("--faults=none", "--duration=2", "--clients=2", "--rate=5")
+SHORT = ("--faults=none", "--duration=2", "--clients=2")
+SMOKE = (*SHORT, "--rate=5")
 
 
 @pytest.fixture(autouse=True)
@@ -69,7 +70,7 @@ def test_useless_load_is_unknown_although_the_check_has_traffic(flags, load, err
 
 def test_tier_that_only_the_check_uses_is_idle(flags):
     text = service(check=DUPLICATES.replace(" db ", " other "), more=f'[tier.other]\ncommand = "{RUN} db"')
-    record = run_harness(flags(text, *SMOKE))
+    record = run_harness(flags(text, *SHORT, f"--rate={sized(1, 5)}"))  # the run waits long for the tier
     assert record["coded_doubts"] == [{"code": "tiers-unused", "tiers": ["other"]}]
 
 

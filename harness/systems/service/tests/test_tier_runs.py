@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
 from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
 
@@ -17,7 +17,10 @@ RUN = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).with_name("tier
 
 WORKERS = f'[tier.worker]\ncommand = "{RUN} worker"\nnodes = 2\nrestart = true'
 
-SHORT = ("--faults=none", "--duration=2", *FEW_CLIENTS)
+LIGHT_LOAD = sized(["--clients=2", "--rate=10"], [])
+"""The clients also work while a run waits for its tiers, so its CPU time depends on the rate more than the duration."""
+
+SHORT = ("--faults=none", "--duration=2", *LIGHT_LOAD)
 
 
 def application(app="", db="", more=""):
@@ -62,7 +65,7 @@ def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links
 
 
 def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=16", "--fail-fast", *FEW_CLIENTS))
+    record = run_harness(flags(application(more=WORKERS), "--duration=16", "--fail-fast", *LIGHT_LOAD))
     assert record["verdict"] == "valid", record["reason"]
     assert "left out" not in record["reason"]
     assert "run-not-shortened" in [warning["code"] for warning in record["coded_warnings"]]  # the model is eventual
@@ -72,7 +75,7 @@ def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, t
 
 
 def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=3", "--rate=50", *FEW_CLIENTS))
+    record = run_harness(flags(application(more=WORKERS), "--duration=3", *sized(LIGHT_LOAD, ["--rate=50"])))
     assert record["verdict"] == "valid", record["reason"]
     left_out = "warning: left out: kill of the top-level nodes, lost replies from db to "
     assert any(line.startswith(left_out) for line in record["headline"])
@@ -84,7 +87,7 @@ def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags
 @sampled("-invalid")
 @pytest.mark.parametrize(("db", "verdict"), [("syncs", "valid"), ("", "invalid")])
 def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
-    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4", *FEW_CLIENTS]
+    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4", *LIGHT_LOAD]
     record = run_harness(flags(application(db=db), *options))
     assert record["verdict"] == verdict, record["reason"]
     assert verdict == "valid" or any(note.startswith("power loss of db at") for note in record["fault_notes"])
@@ -103,7 +106,8 @@ def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app
 
 def test_faults_on_a_tier_that_nothing_uses_are_not_valid(flags):
     text = application(more='[tier.cache]\ncommand = "sleep 600"')
-    assert codes(run_harness(flags(text, "--faults=kill", "--targets=cache", "--duration=2"))) == ["tiers-unused"]
+    record = run_harness(flags(text, "--faults=kill", "--targets=cache", "--duration=2", *LIGHT_LOAD))
+    assert codes(record) == ["tiers-unused"]
 
 
 def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
@@ -131,7 +135,8 @@ def test_reads_that_return_one_page_are_not_lost_writes(flags):
 
 def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
     text = application(db="fragile", more="restart = true")
-    assert run_harness(flags(text, "--faults=kill", "--targets=db", "--duration=2"))["anomaly"] == "failed-restart"
+    record = run_harness(flags(text, "--faults=kill", "--targets=db", "--duration=2", *LIGHT_LOAD))
+    assert record["anomaly"] == "failed-restart"
 
 
 def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
