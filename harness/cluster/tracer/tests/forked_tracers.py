@@ -51,18 +51,13 @@ def _server():
 def _serve(requests):
     """Return the descriptor of a connection in each child, and exit once the tests have ended."""
     gc.freeze()
-    signal.signal(signal.SIGCHLD, _reap)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps them at once
     while descriptors := socket.recv_fds(requests, 1, 1)[1]:
         if not os.fork():
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             return descriptors[0]
         os.close(descriptors[0])
     sys.exit()
-
-
-def _reap(number, frame):
-    with suppress(ChildProcessError):
-        while os.waitpid(-1, os.WNOHANG)[0]:
-            pass
 
 
 if __name__ == "__main__":
