@@ -144,6 +144,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = items[number - 1 :: of]
 
 
+def pytest_collection_finish() -> None:
+    gc.freeze()  # or each full collection would visit all tests and modules
+
+
 def _share(config: pytest.Config) -> tuple[int, int]:
     text: str = config.getoption("--share")
     parts = re.fullmatch(r"([0-9]+)/([0-9]+)", text)

@@ -49,13 +49,19 @@ class HeaderSummary:
         self.quota_key = None if self.user_id is None else quota_key(self.user_id, has_token=False)
 
 
+# A field would load the lazy name itself.
+type _Caller = Caller
+type _Channel = Channel
+type _Head = Head
+
+
 class Request(msgspec.Struct, gc=False):
     """An authenticated request for an operation."""
 
-    head: "Head"
-    channel: "Channel"
+    head: _Head
+    channel: _Channel
     summary: HeaderSummary
-    caller: "Caller | None"  # of its token
+    caller: _Caller | None  # of its token
     tail: str  # the open end of the decoded path, or else its last segment
     query: Mapping[str, str]
     proxies: frozenset[str]  # whose ``X-Forwarded-For`` is trusted

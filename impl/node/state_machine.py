@@ -156,6 +156,9 @@ async def _ignore(hello: Hello) -> None:
     pass
 
 
+type _Hello = Hello  # a field would load the lazy name itself
+
+
 @dataclass(frozen=True, kw_only=True)
 class Application:
     """The codecs, options and callbacks that an application gives the node. Callbacks must not block unless noted."""
@@ -214,9 +217,9 @@ class Application:
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 
-    announce: "Callable[[Hello], Hello]" = lambda hello: hello
+    announce: Callable[[_Hello], _Hello] = lambda hello: hello
     """Fill in the application's fields of the handshake that this node sends to a peer."""
-    record_peer: "Callable[[Hello], Awaitable[None]]" = _ignore
+    record_peer: Callable[[_Hello], Awaitable[None]] = _ignore
     """Note the handshake of a peer of this cluster, before its messages are delivered."""
     on_applied: Callable[[], None] = lambda: None
     """Called after each batch of entries."""

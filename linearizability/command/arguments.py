@@ -10,7 +10,7 @@ from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP
 lazy from linearizability.models.reply_modes import MEANINGS, ReplyMeaning
 lazy from linearizability.models.transactions.levels import KNOWN_LEVELS, LevelName
 
-# A dataclass would import a lazy name in the type of a field, even a quoted one.
+# A field would load the lazy name itself.
 type Replies = ReplyMeaning | Literal[""]
 type Level = LevelName | Literal[""]
 

@@ -18,6 +18,8 @@ from linearizability.saved_runs.folders import history_files, locate, reject_out
 from linearizability.verdict import Result
 lazy from linearizability.saved_runs.saved_run import SavedRun, read_run
 
+type _SavedRun = SavedRun  # a field would load the lazy name itself
+
 
 class Input(NamedTuple):
     """What to check. In ``arguments``, the history is a file and the chosen options are set. ``recorded`` is None if
@@ -25,7 +27,7 @@ class Input(NamedTuple):
 
     arguments: Arguments
     recorded: History | None = None
-    run: "SavedRun | None" = None
+    run: _SavedRun | None = None
     choices: Choices | None = None
     is_file: bool = False  # whether the user named one file of the run
     result: Result | None = None  # if the history had to be checked to choose its model

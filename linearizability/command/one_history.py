@@ -48,13 +48,16 @@ OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
 """Matches the start of a model's error message about one operation."""
 
 
+type _StopReason = StopReason  # a field would load the lazy name itself
+
+
 class _Checked(NamedTuple):
     """A result and what it is about. ``end`` is why ``--follow`` stopped."""
 
     model: Model[Any]
     recorded: History
     result: Result
-    end: "StopReason | None" = None
+    end: _StopReason | None = None
 
 
 def check_history(arguments: Arguments, heap: Heap, *, is_brief: bool) -> Outcome:

@@ -11,6 +11,8 @@ from linearizability.model_wrappers import HashableState
 from linearizability.verdict import AnomalyExample, Dependency, PartitionResult, Result, Verdict
 lazy from linearizability.explanation.state_before_violation import StateBefore
 
+type _StateBefore = StateBefore  # a field would load the lazy name itself
+
 
 class Finding(NamedTuple):
     """The reason for a verdict, and the details of a violation; all but ``before`` and ``unexplained`` are fields
@@ -21,7 +23,7 @@ class Finding(NamedTuple):
     core_is_minimal: bool = False
     anomaly: str | None = None
     clock_error: int | None = None
-    before: "StateBefore | None" = None
+    before: _StateBefore | None = None
     core_is_of_state: bool = False
     invalid_partition: tuple[Operation, ...] = ()
     cycle: tuple[Dependency, ...] = ()

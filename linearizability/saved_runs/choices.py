@@ -47,6 +47,9 @@ LEVEL_SYNONYMS = {
 """Other names that Jepsen and Maelstrom accept for our levels."""
 
 
+type _Candidate = Candidate  # a field would load the lazy name itself
+
+
 @dataclass(slots=True)
 class Choices:
     """The options that were ``given`` and ``chosen``, with a sentence for each reason.
@@ -58,7 +61,7 @@ class Choices:
     chosen: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    candidates: "list[Candidate]" = field(default_factory=list)
+    candidates: list[_Candidate] = field(default_factory=list)
 
     def value(self, option: str) -> str:
         return self.given.get(option) or self.chosen.get(option, "")

@@ -114,7 +114,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"{name}: {len(source.files)} histories")
 
     if options.test:
-        command = [sys.executable, "-m", "pytest", "-q", "-m", "", str(Path(__file__).with_name("test_corpora.py"))]
+        command = [
+            sys.executable,
+            "-P",
+            "-m",
+            "pytest",
+            "-q",
+            "-m",
+            "",
+            str(Path(__file__).with_name("test_corpora.py")),
+        ]
         return subprocess.call(command, env={**os.environ, sizes.VARIABLE: "full"})
     return ExitCode.VALID
 

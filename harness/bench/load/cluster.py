@@ -229,13 +229,16 @@ def temporary_authority(nodes: int) -> Iterator[Authority]:
                 os.environ[CA_VARIABLE] = previous
 
 
+type _Authority = Authority  # a field would load the lazy name itself
+
+
 class Deployment(NamedTuple):
     """How to run a temporary cluster."""
 
     nodes: int
     directory: Path | None  # in which its folder is created
     program: Sequence[str] = THIS_RELEASE
-    authority: "Authority | None" = None  # set for TLS with clients and between the nodes
+    authority: _Authority | None = None  # set for TLS with clients and between the nodes
     options: Mapping[str, Any] = {}  # of every node
 
 

@@ -21,13 +21,16 @@ SYNCS = ("sync", "sync_directory")
 RARE_OPERATIONS = ("create", "allocate", "rename", "remove", "truncate", "sync_directory")
 
 
+type _Supervisor = Supervisor  # a field would load the lazy name itself
+
+
 @dataclass
 class Injection:
     """One fault or operator action in progress."""
 
     fault: Fault
     cluster: SimulatedCluster
-    supervisor: "Supervisor"
+    supervisor: _Supervisor
     journal: Journal
     target: Machine
     random: Random

@@ -6,7 +6,7 @@ from dataclasses import KW_ONLY, dataclass
 from random import Random
 from typing import Any, Protocol
 
-lazy from linearizability.model import Model
+from linearizability.model import Model
 lazy from telegraft.impl.node.service import Consistency
 
 
@@ -47,7 +47,7 @@ class Service:
     _: KW_ONLY
     invariants: Sequence[Callable[[Any], object]] = ()
     """Functions that get the state machine after each command, and assert or return whether it is correct."""
-    model: "Model[Any] | str | None" = None
+    model: Model[Any] | str | None = None
     """A ``linearizability.Model``, or the name of a built-in one, against which the clients' history is checked."""
     upgrade: Callable[[], Any] | None = None
     """Like ``machine``, for the next version. Each run then has a rolling upgrade."""

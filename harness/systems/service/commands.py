@@ -5,12 +5,12 @@ import os
 import re
 import signal
 import subprocess
+from _hashlib import HASH
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
-lazy from _hashlib import HASH
 
 import trio
 
@@ -67,7 +67,7 @@ class Output:
     _all_newlines: int = 0
     _ends_within_line: bool = False
     _sum_of_lines: int = 0
-    _open_line: "HASH" = field(default_factory=sha256, compare=False)  # of the line that has not ended yet
+    _open_line: HASH = field(default_factory=sha256, compare=False)  # of the line that has not ended yet
 
     def add(self, chunk: bytes) -> None:
         *ended, rest = chunk.split(b"\n")

@@ -9,8 +9,11 @@ lazy from telegraft.impl.chat.push.keys import ServerKey
 MAX_KEY_FILE_BYTES: Final = 64 * 1024
 
 
+type _ServerKey = ServerKey  # a field would load the lazy name itself
+
+
 class PushSettings(NamedTuple):
-    key: "ServerKey"
+    key: _ServerKey
     hosts: tuple[str, ...]
 
 

@@ -12,6 +12,8 @@ from telegraft.impl.chat.store.change_log import ChangeLog
 from telegraft.impl.chat.store.logical_state import Progress, storable
 lazy from telegraft.impl.plugin.process import PluginProcess
 
+type _PluginProcess = PluginProcess  # a field would load the lazy name itself
+
 
 class State(Protocol):
     """The parts of ``ChatStateMachine`` that command handlers use. For a write, the caller has begun a transaction.
@@ -33,7 +35,7 @@ class State(Protocol):
     """The version of the rules for the write that is being applied; see ``commands.WriteInSteps``."""
     push_change_index: int
     """A hint for the push sender, which a rollback need not undo; see ``BaseStateMachine``."""
-    plugin: "PluginProcess | None"
+    plugin: _PluginProcess | None
     """The process of the plug-in state machine, if this node has one."""
 
 
