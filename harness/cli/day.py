@@ -19,7 +19,11 @@ def day_command(
     duration_scale: Annotated[
         float,
         typer.Option(
-            "--duration-scale", metavar="FACTOR", min=0.02, max=20.0, help="Scales pauses and data size; 1 is 200 MB."
+            "--duration-scale",
+            metavar="FACTOR",
+            min=0.02,
+            max=20.0,
+            help="Scales pauses and data size; 1 is 200 MB. Below 1, the load is lighter too.",
         ),
     ] = 1.0,
     out: Out = RUNS,
