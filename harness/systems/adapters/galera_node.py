@@ -20,10 +20,12 @@ SYNCED = b"Shifting JOINED -> SYNCED"
 
 POSITION = re.compile(rb"Recovered position: (\S+)")
 
+NO_GROUP = b"failed to form singleton view after exceeding max_install_timeouts"
+"""Ends a node that returns while the others still exclude its previous process. After a sync, it is a crash."""
+
 FAILED_JOIN = re.compile(
-    rb"Will never receive state|State transfer request failed|Receiving IST failed|state transfer interrupted"
-    # This happens to a node that returns while the others are still excluding its previous process.
-    rb"|failed to form singleton view after exceeding max_install_timeouts"
+    rb"Will never receive state|State transfer request failed|Receiving IST failed|state transfer interrupted|"
+    + NO_GROUP
 )
 
 
@@ -52,14 +54,17 @@ def run(command: list[str], pattern: re.Pattern[bytes]) -> tuple[int, re.Match[b
     Return its exit code, as a shell would, and the last match in the log since the server was last in sync.
     """
     match = None
+    was_in_sync = False
     with subprocess.Popen(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         for line in process.stderr:
             sys.stderr.buffer.write(line)
             sys.stderr.buffer.flush()
-            match = pattern.search(line) or match
             if SYNCED in line:
                 match = None
+                was_in_sync = True
+            elif not (was_in_sync and NO_GROUP in line):
+                match = pattern.search(line) or match
     code = process.returncode
     return (128 - code if code < 0 else code), match
 

@@ -10,6 +10,7 @@ import shutil
 import socket
 import sys
 import time
+from contextlib import suppress
 from io import BufferedIOBase
 from pathlib import Path
 
@@ -51,7 +52,8 @@ def main() -> None:
         print("continue", flush=True)
 
         # The joiner closes first. A proxy drops a connection that is closed before it has looked up the sender.
-        connection.recv(1)
+        with suppress(OSError):  # the transfer is complete
+            connection.recv(1)
     print(f"done {position}")
 
 

@@ -111,6 +111,13 @@ def test_a_server_rejoins_after_a_failed_join_without_a_second_bootstrap(log):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("log", ["Assertion failure", "state transfer interrupted\nShifting JOINED -> SYNCED\n"])
+@pytest.mark.parametrize(
+    "log",
+    [
+        "Assertion failure",
+        "state transfer interrupted\nShifting JOINED -> SYNCED\n",
+        "Shifting JOINED -> SYNCED\nfailed to form singleton view after exceeding max_install_timeouts",
+    ],
+)
 def test_any_other_exit_of_the_server_is_passed_on(log):
     assert start(log) == (6, ["--wsrep-recover", "--wsrep-start-position=group:7"])
