@@ -115,13 +115,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, object, object]:
     made = yield
     if not isinstance(made, list) or not made:
         return made
 
     texts = getattr(made[0].obj, "sample", None)
-    if texts is None:
+    names_a_case = any("[" in argument for argument in collector.config.args)
+    if texts is None or names_a_case:
         return made
     return sized(sample_of(made, texts), made)
 

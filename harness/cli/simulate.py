@@ -88,7 +88,7 @@ def simulate_command(
         raise typer.BadParameter("it excludes --service and --state-machine", param_hint="--theme")
     service = "" if service is None else _absolute_service(service)
     if scheduler is None:
-        (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
+        (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up while this process loads the campaign
     if theme and theme not in THEMES:
         raise typer.BadParameter(f"unknown theme {theme!r}; expected one of {', '.join(THEMES)}", param_hint="--theme")
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})

@@ -2,9 +2,12 @@
 
 from hypothesis import settings
 
+from telegraft.dev.sizes import sized
+
 FRESH_SEED_FACTOR = 5
 
 
-def examples(in_gate):
+def examples(small, full=None):
     """Return the value for a test's ``max_examples``."""
-    return in_gate if settings().derandomize else FRESH_SEED_FACTOR * in_gate
+    full = full or small
+    return sized(small, full) if settings().derandomize else FRESH_SEED_FACTOR * full

@@ -3,10 +3,11 @@
 from typing import NamedTuple, TypeAlias
 
 from telegraft.spec.chat import chats as chat
-from telegraft.spec.chat import user_views as personal
+from telegraft.spec.chat.chats import State as ChatState
 from telegraft.spec.chat.directory import DirectoryQuery, OpenChats
 from telegraft.spec.chat.file_types import ExpireUploads, FileQuery, FileRecord, FileReply, FileWrite
 from telegraft.spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
+from telegraft.spec.chat.user_views import State as PersonalState
 
 # --- contents of the state -------------------------------------------------------------------------------------
 
@@ -66,12 +67,12 @@ class JoinLinkRecord(NamedTuple):
 
 
 class State(NamedTuple):
-    chat: chat.State = chat.State()
+    chat: ChatState = ChatState()
     passwords: tuple[Password, ...] = ()
     sessions: tuple[Session, ...] = ()  # in the order of their ids
     administrators: frozenset[int] = frozenset()  # user ids
     claim: str = ""  # digest of the secret from ``AskForSessions``; empty once it is used or revoked
-    personal: personal.State = personal.State()
+    personal: PersonalState = PersonalState()
     is_registration_closed: bool = False  # by an administrator
     reset_codes: tuple[ResetCode, ...] = ()
     offered_claims: frozenset[str] = frozenset()  # digests of further secrets, from ``OfferClaim``

@@ -4,7 +4,7 @@ import pytest
 import trio
 import trio.testing
 
-from telegraft.impl.api.preloader import Preloader
+from telegraft.impl.api.preloader import MAX_WAIT_S, Preloader
 
 
 async def slow_thread(function):
@@ -39,3 +39,12 @@ async def test_failed_load_is_repeated(autojump_clock):
     for _ in range(2):
         with pytest.raises(OSError, match="too many"):
             await preloader.load(load)
+
+
+async def test_only_the_first_request_waits_for_a_thread_that_never_starts(autojump_clock):
+    preloader = Preloader(lambda function: trio.sleep_forever())
+
+    for _ in range(2):
+        await preloader.load(list)
+
+    assert trio.current_time() == MAX_WAIT_S

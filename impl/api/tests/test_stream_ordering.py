@@ -13,7 +13,6 @@ from structlog.testing import capture_logs
 from trio.testing import MockClock, lockstep_stream_pair
 from wsproto.events import BytesMessage, CloseConnection, Ping, Pong, TextMessage
 
-from telegraft.dev.sizes import sized
 from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
 from telegraft.impl.api.tests.subscription_server import message, subscription_server
 from telegraft.impl.client.requests import event_of, missed_of
@@ -121,7 +120,7 @@ async def chat_over_websocket(steps, cuts):
     return wanted, answers, log, told, credits_given
 
 
-@settings(max_examples=examples(sized(15, 40)))
+@settings(max_examples=examples(15, 40))
 @given(STEPS, CUTS)
 def test_websocket_responds_in_order_and_delivers_within_its_credits(steps, cuts):
     wanted, answers, log, told, credits_given = run(chat_over_websocket, steps, cuts)
@@ -159,7 +158,7 @@ async def garbage(data, cuts):
         return json.loads(await other.receive_text())["items"][0]["text"]
 
 
-@settings(max_examples=examples(sized(20, 40)))
+@settings(max_examples=examples(20, 40))
 @given(st.binary(max_size=60), CUTS)
 def test_invalid_frames_do_not_affect_other_clients(data, cuts):
     assert run(garbage, data, cuts) == "still here"

@@ -16,7 +16,6 @@ from hypothesis.stateful import (
 )
 from msgspec.structs import replace
 
-from telegraft.dev.sizes import sized
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.tests import operations
 from telegraft.impl.chat.tests.history import ANN, CHATS, USERS
@@ -247,6 +246,6 @@ class ReplicaModel(RuleBasedStateMachine):
 @pytest.mark.parametrize("is_separate", [False, True], ids=["in-process", "separate"])
 def test_a_replica_agrees_with_the_specification(is_separate):
     budget = settings(
-        max_examples=examples(sized(6, 10)), stateful_step_count=30, suppress_health_check=[HealthCheck.too_slow]
+        max_examples=examples(6, 10), stateful_step_count=30, suppress_health_check=[HealthCheck.too_slow]
     )
     run_state_machine_as_test(lambda: ReplicaModel(is_separate=is_separate), settings=budget)

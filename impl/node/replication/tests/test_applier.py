@@ -11,7 +11,6 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from telegraft.dev.sizes import sized
 from telegraft.impl.node.replication.applier import Applier
 from telegraft.impl.node.replication.futures import DeadlineExceeded, Tokens
 from telegraft.impl.node.service import NotDone
@@ -294,7 +293,7 @@ class Model:
 
 
 @pytest.mark.long
-@settings(max_examples=examples(sized(40, 80)))
+@settings(max_examples=examples(40, 80))
 @given(LIMITS, st.sampled_from((1000, 3, 0)), st.sampled_from((0, 12)), st.booleans(), st.integers(0, 255), STEPS)
 def test_applier_does_all_work_once_in_order_and_when_it_is_due(limits, in_memory, on_disk, is_remote, seed, steps):
     latency_s = partial(Random(seed).choice, (0, MS, 2 * MS))

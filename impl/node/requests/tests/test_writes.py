@@ -10,7 +10,6 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from telegraft.dev.sizes import sized
 from telegraft.impl.node.alarms import Action, AlarmKind, Alarms
 from telegraft.impl.node.replication.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, Driver, WriteLatencySampler
 from telegraft.impl.node.replication.futures import LeaderChanged, Tokens
@@ -320,7 +319,7 @@ class Model:
 
 
 @pytest.mark.long
-@settings(max_examples=examples(sized(40, 80)))
+@settings(max_examples=examples(40, 80))
 @given(LIMITS, st.integers(0, 255), STEPS)
 def test_each_write_ends_once_in_time_and_with_the_outcome_of_its_entry(limits, seed, steps):
     play(Model(limits), steps, seed)

@@ -17,7 +17,7 @@ import trio.testing
 from hypothesis import example, given, settings
 from msgspec.structs import replace
 
-from telegraft.dev.sizes import sampled, sized
+from telegraft.dev.sizes import sampled
 from telegraft.harness.simulation.plans.run import scratch_folder
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import UseSession
@@ -91,7 +91,7 @@ async def check_next_write(node, sizes):
 
 
 @pytest.mark.long
-@settings(max_examples=examples(sized(2, 5)), deadline=None)
+@settings(max_examples=examples(2, 5), deadline=None)
 @given(
     entries=st.integers(2, 12),
     size_bytes=st.integers(30, 1000),

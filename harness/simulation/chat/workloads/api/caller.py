@@ -29,6 +29,7 @@ from telegraft.harness.simulation.cluster.outcome import Event
 from telegraft.harness.simulation.runtime.scheduler import Process
 from telegraft.impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER
 from telegraft.spec import chat
+from telegraft.spec.chat import Chat
 
 TIMEOUTS_S = {"connect": 2.0, "read": 30.0, "write": 30.0}
 PAUSE_S = 0.2
@@ -123,7 +124,7 @@ class Caller:
         high, low = divmod(next(self._numbers), 250)
         return f"127.{1 + zlib.crc32(self._name.encode()) % 250}.{high % 250}.{1 + low}"
 
-    def chat(self, chat_id: int) -> chat.Chat:
+    def chat(self, chat_id: int) -> Chat:
         """Return a chat as it is committed now."""
         return chat.chat_of(self.workload.log.states[-1].chat, chat_id)
 
