@@ -6,8 +6,7 @@ Every request ends in one of three ways: with a response, with ``NotDone`` (no e
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from copy import copy
-from typing import Literal, NamedTuple, Protocol, TypeAlias
+from typing import Any, Literal, NamedTuple, Protocol, TypeAlias, cast
 
 import msgspec
 
@@ -52,7 +51,12 @@ def detached[Failure: Exception](failure: Failure) -> Failure:
     the request's body in memory until the garbage collector runs. So keep a copy of a caught failure, and raise a copy
     of a kept one.
     """
-    return copy(failure)
+    # ``copy.copy`` would keep the traceback in a program that uses tblib, as Dask does.
+    make, arguments, *attributes = cast("tuple[Any, ...]", failure.__reduce__())
+    copy: Failure = make(*arguments)
+    if attributes:
+        copy.__setstate__(attributes[0])
+    return copy
 
 
 ComparisonResult: TypeAlias = Literal["confirmed", "diverged", "disputed", "alone", "unconfirmed"]

@@ -1,5 +1,6 @@
 """A failed request frees its body at once. The cycle collector counts objects and not bytes, so it comes too late."""
 
+import copyreg
 import json
 from functools import partial
 
@@ -11,7 +12,7 @@ from structlog.testing import capture_logs
 from telegraft.impl.api.tests.subscription_server import subscription_server
 from telegraft.impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk
 from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
-from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.service import NotDone, OutcomeUnknown, detached
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import QUIET, ask
 from telegraft.impl.runtime.tests.garbage import leaving_no_cycles
@@ -95,3 +96,16 @@ async def test_requests_at_a_node_that_is_cut_off_leave_no_cycle(role, tmp_path,
                     nursery.start_soon(send, *BATCH, json.dumps(batch).encode())
                     nursery.start_soon(send, "GET", path)
         assert statuses >= {503, 504}
+
+
+def test_detached_failure_has_no_traceback_although_a_library_pickles_tracebacks(monkeypatch):
+    def reduce_with_traceback(error):
+        return OutcomeUnknown(error.detail).with_traceback, (error.__traceback__,)
+
+    monkeypatch.setitem(copyreg.dispatch_table, OutcomeUnknown, reduce_with_traceback)
+    with pytest.raises(OutcomeUnknown) as caught:
+        raise OutcomeUnknown("late")
+    caught.value.add_note("noted")
+
+    failure = detached(caught.value)
+    assert (failure.detail, failure.__notes__, failure.__traceback__) == ("late", ["noted"], None)

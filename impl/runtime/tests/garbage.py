@@ -38,4 +38,4 @@ def leaving_no_cycles():
         gc.unfreeze()
         if was_enabled:
             gc.enable()
-    assert not leaked
+    assert not leaked, leaked
