@@ -38,6 +38,7 @@ RARE_OUTCOMES = [
     Symbol("send_about", 0, 0, "t1", "one", 0),  # not-the-author
     Symbol("send_about", 1, 0, "t6", "one", 0),  # no-such-message
     Symbol("join", 1, 1, "t1", "", 0),  # not-invited
+    Symbol("manage", 0, 1, "t7", "", 0),  # no-such-member
     Symbol("open_direct", 1, 0, "t1", "", 0),
     Symbol("open_direct", 1, 0, "t2", "", 0),  # ChatFound
     Symbol("open_direct", 1, 4, "t3", "", 0),  # no-such-user

@@ -90,7 +90,8 @@ def test_histories_match_brute_force(name: str, part: int) -> None:
     def seeds(count: int) -> range:
         return range(count * part, count * (part + 1))
 
-    seen = compare(name, map(small_history, seeds(sized(400, 9_000))))
+    fewest = 400 if name == "list-append" else 600  # G1c is rare among registers
+    seen = compare(name, map(small_history, seeds(sized(fewest, 9_000))))
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
 
