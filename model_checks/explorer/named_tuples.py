@@ -72,10 +72,11 @@ def confusable_classes(specification: Any, constants: Any) -> set[type]:
     def may_be_reached(package: str) -> bool:
         return _is_foreign(package) and (package in imported or not _is_installed(package))
 
-    def may_be_used(kind: type) -> bool:
-        return kind.__module__ == getattr(home, "__name__", None) or may_be_reached(kind.__module__.partition(".")[0])
+    @cache
+    def may_be_used(module: str) -> bool:
+        return module == getattr(home, "__name__", None) or may_be_reached(module.partition(".")[0])
 
-    named = [kind for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)]
+    named = [kind for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind.__module__)]
     return {kind for kind in _of_equal_size(named) if kind.__eq__ in (_equal_tuples, _equal)}
 
 
@@ -86,12 +87,15 @@ def _of_equal_size(classes: Collection[Any]) -> set[Any]:
 
 def _packages_behind(home: Any, members: Iterable[Any]) -> set[str]:
     """Return the packages that a module imports or that these values come from, and all that those import in turn."""
+    pending = {*_imports_of(home), *map(_package_of, members)}
+    if not any(package in sys.modules and _is_foreign(package) for package in pending):
+        return set()
+
     modules = defaultdict(list)
     for name, module in sys.modules.copy().items():
         modules[name.partition(".")[0]].append(module)
 
     found: set[str] = set()
-    pending = {*_imports_of(home), *map(_package_of, members)}
     while pending:
         package = pending.pop()
         if package in modules and package not in found and _is_foreign(package):
@@ -168,11 +172,11 @@ def _is_installed(package: str) -> bool:
     return file is not None and not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
 
 
-def _subclasses(kind: type) -> Iterator[Any]:
-    subclass: type
-    for subclass in type.__subclasses__(kind):
-        yield subclass
-        yield from _subclasses(subclass)
+def _subclasses(kind: type) -> Iterable[Any]:
+    found: list[type] = type.__subclasses__(kind)
+    for subclass in found:  # grows while it is read
+        found += type.__subclasses__(subclass)
+    return found
 
 
 @contextmanager

@@ -226,13 +226,15 @@ class Audit:
     def _other_initial_states(self, states: list[Any]) -> Mistake | None:
         """Chance has more sources than the generators that the probe knows."""
         initial = partial(all_initial_states, self.probe.specification, self.probe.constants)
-        lines_left = REPEATED_INITIAL_LINES
+        lines_per_call = 0
         for repeats, _ in enumerate(range(0, REPEATED_INITIAL_STATES, max(len(states), 1))):
-            is_spent = lines_left <= 0 and repeats >= REPEATS_OF_SLOW_INITIAL
+            is_spent = repeats * lines_per_call >= REPEATED_INITIAL_LINES and repeats >= REPEATS_OF_SLOW_INITIAL
             if is_spent or self.is_erratic or self._is_over():
                 break
-            again, lines = counted_call(initial, lines_left)
-            lines_left -= lines
+            if repeats:  # counting is slow to start, because Python instruments every function on the stack
+                again = initial()
+            else:
+                again, lines_per_call = counted_call(initial, REPEATED_INITIAL_LINES)
             if again != states and (changed := set(map(snapshot, again)) ^ set(map(snapshot, states))):
                 reason = f"`initial` gives other states when it is called again; {RANDOM_INITIAL}"
                 return Mistake(reason, (f"only in one call: {min(changed)}",), is_erratic=True)
