@@ -65,7 +65,7 @@ def broken_by(edges: Edges, goal: int, premise: int, strong: str = "") -> bool:
     return False
 
 
-@settings(max_examples=300, deadline=None, derandomize=True)
+@settings(max_examples=sized(200, 300), deadline=None, derandomize=True)
 @given(graphs, st.integers(0, STATES - 1), st.integers(0, STATES - 1))
 def test_liveness_verdicts_match_brute_force(edges: Edges, goal: int, premise: int) -> None:
     promise = Eventually(

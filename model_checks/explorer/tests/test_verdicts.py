@@ -103,7 +103,7 @@ AMBIGUOUS = [
 @pytest.mark.parametrize("predicate", AMBIGUOUS)
 def test_ambiguous_result_is_refused_in_every_kind_of_property(predicate):
     kinds = (Always, EachServer, EachPair, EachStep, EachServerStep, Sometimes, SometimesStep)
-    models = [Counting(judged=(kind("subject", "", predicate),)) for kind in kinds]
+    models = [Counting(most=1, judged=(kind("subject", "", predicate),)) for kind in kinds]
     models.append(Walk(LINE, judged=(Terminal("subject", "", predicate),)))
     for field in ("after", "holds", "assumes"):
         models.append(Walk(LINE, judged=(AT_TWO._replace(name="subject", **{field: predicate}),)))

@@ -5,7 +5,8 @@ in who is who, so by default one state stands for all that have the same roles. 
 the first state that has it, and the commands that depend on rights again for each role of the other users.
 """
 
-from collections import deque
+import math
+from collections import Counter, deque
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 from itertools import product
@@ -82,17 +83,21 @@ def without_names(state: permissions.State) -> Hashable:
     return (state.rules_version, state.guests is None, *sorted(role_of(state, user) for user in USERS))
 
 
-def model_states(*, every_state: bool) -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
-    """Yield the states of the permissions model, each with a shortest path to it. What users were told is ignored."""
+def model_states(*, per_combination: float = 1) -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
+    """Yield the states of the permissions model, each with a shortest path to it. What users were told is ignored.
+
+    Of the states with one combination of roles, only the first ``per_combination`` are yielded and followed.
+    """
     constants = permissions.Constants(users=len(USERS))
     paths: dict[permissions.State, tuple[Action, ...]] = dict.fromkeys(permissions.initial(constants), ())
     queue = deque(paths)
-    seen = set()
+    seen: Counter[Hashable] = Counter()
     while queue:
         state = queue.popleft()
-        if not every_state and without_names(state) in seen:
+        combination = without_names(state)
+        if seen[combination] >= per_combination:
             continue
-        seen.add(without_names(state))
+        seen[combination] += 1
         yield state, paths[state]
 
         for action in permissions.actions(constants, state):
@@ -105,7 +110,7 @@ def model_states(*, every_state: bool) -> Iterator[tuple[permissions.State, tupl
 def role_scenarios(*, in_every_state: bool) -> Iterator[Scenario]:
     """Yield a scenario for each combination of roles, or for each state."""
     last_tried_in: dict[Hashable, permissions.State] = {}
-    for state, path in model_states(every_state=in_every_state):
+    for state, path in model_states(per_combination=math.inf if in_every_state else 1):
         is_private = state.guests is not None
         pairs = []
         for actor, user in product(USERS, repeat=2):

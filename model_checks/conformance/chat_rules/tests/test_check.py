@@ -5,6 +5,7 @@
 
 import inspect
 import json
+import math
 import textwrap
 from collections import Counter
 from functools import partial
@@ -105,8 +106,9 @@ def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
 
 @pytest.mark.long
 def test_the_default_states_have_every_combination_of_roles_in_the_model():
-    default = {roles.without_names(state) for state, _ in roles.model_states(every_state=False)}
-    assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}
+    default = {roles.without_names(state) for state, _ in roles.model_states()}
+    more = roles.model_states(per_combination=sized(2, math.inf))
+    assert default == {roles.without_names(state) for state, _ in more}
 
 
 @pytest.mark.long

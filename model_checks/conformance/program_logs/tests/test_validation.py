@@ -9,7 +9,7 @@ from typing import get_args
 
 import pytest
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.model_checks.conformance.program_logs import log_audit, search
 from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.model import LogModel
@@ -53,7 +53,7 @@ SITUATIONS = {
 }
 """The steps in which each kind of property must have been the first to fail."""
 
-CASES_PER_SITUATION = 30
+CASES_PER_SITUATION = sized(8, 30)
 """The rare situations need many seeds. The common ones would take most of the time, so their check stops here."""
 
 
