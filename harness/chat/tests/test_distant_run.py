@@ -18,8 +18,9 @@ async def test_distant_nodes_all_serve_requests(tmp_path):
         async def after_workload(self):
             wires.extend(self.cluster.links.wires.values())
 
-    shape = Shape(round_trip_ms=200, bandwidth_mbit=5)
-    params = ChatParams(name="far", seed=1, duration_s=sized(4, 20), faults=(), shape=shape)
+    round_trip_ms, bandwidth_mbit = distance = sized((30, 20), (200, 5))
+    shape = Shape(round_trip_ms=round_trip_ms, bandwidth_mbit=bandwidth_mbit)
+    params = ChatParams(name="far", seed=1, duration_s=sized(2, 20), faults=(), shape=shape)
     result = await run(params, tmp_path, Display(), Observed, report=False)
     assert result.record["verdict"] == "valid", result.record["reason"]
-    assert sum(wire.distance == (200, 5) and wire.carried_bytes > 0 for wire in wires) == 6
+    assert sum(wire.distance == distance and wire.carried_bytes > 0 for wire in wires) == 6

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ import trio.testing
 
 from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.tests.brief_runs import TELEGRAFT
 from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
 from telegraft.harness.systems.registry import load
@@ -19,19 +19,7 @@ PATIENCE_S = 240.0
 
 
 def harness_run(arguments: str, out: Path):
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "telegraft.impl",
-        "harness",
-        "run",
-        "--json",
-        "--seed",
-        "1",
-        "--out",
-        str(out),
-    ]
+    command = [*TELEGRAFT, "harness", "run", "--json", "--out", str(out)]
     done = subprocess.run([*command, *arguments.split()], capture_output=True, timeout=PATIENCE_S, check=False)
     return json.loads(done.stdout)
 
@@ -66,7 +54,9 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
     ],
 )
 def test_short_run_under_faults_has_no_violation(arguments, tmp_path):
-    record = harness_run(f"{sized('--duration 4 --rate 5', '--duration 6')} {arguments}", tmp_path)
+    # Each restart is expensive. Seed 20 crashes its victim twice, and seed 1 five times.
+    size = sized("--seed 20 --duration 2 --nodes 1 --no-report", "--seed 1 --duration 6")
+    record = harness_run(f"{size} {arguments}", tmp_path)
     assert (record["history_verdict"], record["violations"]) == ("valid", {}), record["reason"]
     assert record["crashes"] == record["problems"] == record["faults_missed"] == []
     assert record["liveness"] == ""

@@ -7,6 +7,7 @@ from contextlib import nullcontext
 import pytest
 from typer.testing import CliRunner
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.bench.cli import bench_app
 from telegraft.harness.bench.distance import comparison, measurements
 from telegraft.harness.bench.distance.measurements import WORKLOADS, Plan, Sample, Trial, measure
@@ -153,10 +154,11 @@ def test_fields_of_any_length_are_found_among_integers():
 
 @pytest.mark.long
 @pytest.mark.parametrize("system", ["telegraft", pytest.param("etcd", marks=pytest.mark.external)])
-def test_every_figure_of_a_real_cluster_is_measured(system, tmp_path):
+def test_every_figure_of_a_real_cluster_is_measured(system, tmp_path, monkeypatch):
     etcd = executables.find("etcd")
     if system == "etcd" and not etcd:
         pytest.skip(system_comparison.ETCD_HINT)
+    monkeypatch.setattr(measurements, "LONE_REQUESTS", sized(3, measurements.LONE_REQUESTS))
     plan = PLAN._replace(directory=tmp_path, messages=500, file_bytes=MIB + 1, snapshot_bytes=MIB)
     samples = list(measure(comparison.subjects(etcd, None)[system], Distance(10, 100), plan))
     assert [sample for sample in samples if sample.failure] == []

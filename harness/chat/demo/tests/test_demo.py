@@ -22,9 +22,12 @@ import pytest
 from telegraft.dev.seed_search import first_found
 from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.chat.node_main import main as start_node
+from telegraft.harness.chat.tests.brief_runs import TELEGRAFT
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 DEMO = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "demo", "--json"]
+
+NODES = sized(1, 3)
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""
@@ -37,7 +40,7 @@ SIDE_CHECKS = (
 
 def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
     """Return the exit code and the JSON on stdout."""
-    command = [*DEMO, "--out", str(out), *options]
+    command = [*TELEGRAFT, "demo", "--json", "--out", str(out), *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert done.stdout.count("\n") == 1, done.stdout + done.stderr
     return done.returncode, json.loads(done.stdout)
@@ -47,7 +50,7 @@ def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
 @sampled("no-dedupe")
 @pytest.mark.parametrize("bug", [bug for bug in DEMONSTRATED if bug != "lost-vote"])
 def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path, bug: str) -> None:
-    options = ("--duration", sized("2", "15"), "--bug", bug, "--no-report")
+    options = ("--duration", sized("2", "15"), "--nodes", str(NODES), "--bug", bug, "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
         code, record = demo(tmp_path, "--seed", str(seed), *options)
@@ -65,7 +68,7 @@ def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path, bu
 @contextmanager
 def chatting(out: Path) -> Iterator[tuple[subprocess.Popen[str], list[int]]]:
     """A demo whose workload has begun, and the process ids of its nodes. It is killed if it has not ended by then."""
-    command = [*DEMO, "--seed", "1", "--duration", "60", "--out", str(out)]
+    command = [*DEMO, "--seed", "1", "--duration", "60", "--nodes", str(NODES), "--out", str(out)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             assert process.stderr is not None
@@ -79,7 +82,7 @@ def chatting(out: Path) -> Iterator[tuple[subprocess.Popen[str], list[int]]]:
                 ready = [json.loads(line) for line in log.read_text().splitlines() if '"ready"' in line]
                 # All nodes start a second time if another program took one of their ports before they did.
                 pids += [record["pid"] for record in ready[-1:]]
-            assert len(pids) == 3, "".join(said)
+            assert len(pids) == NODES, "".join(said)
             yield process, pids
         finally:
             process.kill()

@@ -8,10 +8,11 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from telegraft.dev.sizes import sized
 from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.systems import System, adapters, registry
 
-SCHEDULE = [{"family": "kill", "target": "follower", "start_s": 3, "duration_s": 1}]
+KILL = {"family": "kill", "target": "follower", "duration_s": 1}
 """Spares the leader: Redis may lose writes in a failover, and Patroni takes 20 s for one."""
 
 OPTIONS = {"pysyncobj": ["--option", "compact-entries=1000000"]}
@@ -25,11 +26,12 @@ def test_cluster_starts_and_survives_the_kill_of_a_node(name):
     if missing := registry.load(name)().missing():
         pytest.skip(missing)
 
+    start_s, duration_s = sized((0.5, 2), (3, 10)) if name == "chat" else (3, 10)
     with TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)  # under root, PostgreSQL runs as another user
         schedule = Path(folder, "schedule.json")
-        schedule.write_text(json.dumps(SCHEDULE))
-        flags = ["--system", name, "--schedule", str(schedule), "--duration", "10", "--seed", "1"]
+        schedule.write_text(json.dumps([KILL | {"start_s": start_s}]))
+        flags = ["--system", name, "--schedule", str(schedule), "--duration", str(duration_s), "--seed", "1"]
         record = run_harness([*flags, *OPTIONS.get(name, []), "--out", folder, "--no-report"])
 
     assert record["verdict"] == "valid", record["reason"]
