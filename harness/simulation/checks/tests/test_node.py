@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from telegraft.dev.seed_search import seeds_from
+from telegraft.dev.sizes import sized
 from telegraft.harness.simulation.chat.checks.node_probes import is_probe
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
@@ -26,7 +27,9 @@ from telegraft.model_checks.mutants.core import BUGS
 
 pytestmark = pytest.mark.long
 
-ALONE = Plan(seed=1, duration_s=0.1, voters=1, clients=1, rate_per_client=0.01, options=TIMING)
+ALONE = Plan(seed=1, duration_s=0.1, voters=1, clients=1, rate_per_client=sized(0.5, 0.01), options=TIMING)
+"""A run lasts until the client's current pause ends, so a low rate makes it long."""
+
 WRITES = replace(ALONE, disk_latency_s=0.02, workloads={"direct-writes": 25})
 SLOW_WRITES = replace(WRITES, disk_latency_s=0.06)
 PAIR = replace(ALONE, voters=2)
