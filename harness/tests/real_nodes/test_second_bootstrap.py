@@ -66,6 +66,7 @@ class Script:
         with cluster.up("--no-restart"):
             self.user = cluster.persist(1, "POST", "/v1/users", {"username": "ann"})["user_id"]
             self.chat = cluster.persist(1, "POST", "/v1/chats", {"name": "tea"}, self.user)["chat_id"]
+            cluster.wait(lambda: 1 in [record["peer"] for record in self.logged(3, "peer recorded")])
             os.kill(cluster.pids()[3], signal.SIGKILL)
             for number in range(12):
                 path = f"/v1/chats/{self.chat}/messages/txn-{number}"
@@ -151,8 +152,8 @@ def test_an_initial_member_that_is_bootstrapped_again_cannot_vote(script: Script
         assert "telegraft member remove 1" in refused["do"]
         script.cluster.wait(lambda: script.cluster.call(1, "GET", "/v1/status")["membership"] == "superseded")
         status, words = script.answer(1, "/readyz")
-        assert status == 503
-        assert "Another data directory has superseded" in words
+        assert (status, json.loads(words)["reason"]) == (503, "superseded")
+        assert "another data directory has superseded" in words
         assert 'telegraft_network_refused_streams_total{peer="1"}' in script.answer(3, "/metrics")[1]
         with node(script.folders[2]):
             script.cluster.wait(lambda: script.leader_seen_by(3) == 2)
