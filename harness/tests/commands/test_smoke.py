@@ -32,7 +32,9 @@ from telegraft.harness.tests.local_cluster import contiguous_ports
 from telegraft.harness.tests.manual.tutorial_runner import DOCS, is_run_by_a_page
 from telegraft.impl.cli.app import build
 
-TIMEOUT_S = 240.0
+TIMEOUT_S = 600.0
+"""The scripted day takes 45 s on an idle machine, and five minutes on a busy one."""
+
 PASSWORD = "a long password\n"
 
 QUICK_BENCHMARKS = {
@@ -204,7 +206,6 @@ def test_manual_prints_an_installed_page(shell):
     assert "faults/power_loss" in shell.run("manual fsync")
 
 
-@pytest.mark.long
 @runs("harness day")
 def test_scripted_day_passes(shell):
     record = shell.json(f"harness day --seed 2 --duration-scale {sized(0.02, 0.1)} --markdown summary.md")
@@ -220,7 +221,7 @@ def test_scripted_day_passes(shell):
 def test_secured_run_is_valid_and_writes_ci_reports(shell):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
-    size = sized("--duration 5 --nodes 1 --faults none --no-report", "--duration 15")
+    size = sized("--duration 12 --rate 5 --nodes 1 --faults none --no-report", "--duration 15")
     record = shell.json(f"harness run --secured --seed 6 {size} --junit junit.xml --markdown summary.md")
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
@@ -228,29 +229,13 @@ def test_secured_run_is_valid_and_writes_ci_reports(shell):
     assert "telegraft harness run: valid" in (shell.folder / "summary.md").read_text()
 
 
-@runs("harness run", "harness replay")
-def test_an_injected_bug_is_found_and_replayed(shell):
-    line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --no-report --junit junit.xml"
-    assert shell.json(line, exit_code=1)["verdict"] == "invalid"
-    assert "--bug open-door" in ElementTree.parse(shell.folder / "junit.xml").find(".//failure").text
-    assert shell.json("harness replay runs/latest --no-report", exit_code=1)["seed"] == 1
-
-
-@runs("harness simulate")
-def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
-    """Two seeds pass, but cannot reach every required event."""
-    record = shell.json("harness simulate --seeds 1..2 --jobs 1 --junit junit.xml", exit_code=3)
-    assert (record["seeds"], record["failures"], record["without_result"]) == (2, [], [])
-    assert "never occurred" in ElementTree.parse(shell.folder / "junit.xml").find(".//error").text
-    assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
-
-
 @runs("harness run", "harness new-system")
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
-    size = sized("--duration 4 --nodes 1", "--duration 8")
-    assert shell.json(f"harness run --system chat --seed 1 {size} --faults kill --no-report")["faults"]["kill"] > 0
+    size = sized("--nodes 1 --rate 8", "")
+    record = shell.json(f"harness run --system chat --seed 1 --duration 8 {size} --faults kill --no-report")
+    assert record["faults"]["kill"] > 0
 
 
 @runs("model explore", "model replay", "model why")

@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import subprocess
+from xml.etree import ElementTree
 
 import pytest
 
@@ -18,6 +19,8 @@ from telegraft.harness.tests.manual.tutorial_runner import DOCS, PAGES, follow
 FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
 PROTOCOL_TUTORIAL = DOCS / "conformance/own_protocol.md"
 OTHER_PAGES = [page for page in PAGES if page not in (FAULTS_TUTORIAL, PROTOCOL_TUTORIAL)]
+
+DEMO_PART, BUG_PART, SHRINKING_PART = re.split("## Catch a bug|## Shrink a failure", FAULTS_TUTORIAL.read_text("utf-8"))
 
 HARNESS_SECTION = "## Break a server, and check its steps"
 """From here on, the tutorial on protocols needs a private network."""
@@ -73,29 +76,50 @@ def test_harness_finds_the_bug_in_the_tutorial_on_protocols(installation, tmp_pa
     if obstacle := private_network.describe_obstacle():
         follow(page[: page.index(HARNESS_SECTION)], tmp_path, variables)
         pytest.skip(obstacle)
-    follow(sized(page[: page.index(CORRECTION)], page), tmp_path, variables)
+    short = page[: page.index(CORRECTION)].replace("--duration 15", "--duration 8")
+    follow(sized(short.replace("--system store.toml", "--system store.toml --rate 8"), page), tmp_path, variables)
+
+
+@pytest.fixture
+def as_target(installation, tmp_path):
+    """The variables of an installation without the .pth file, next to modules of a user."""
+    write_files(tmp_path, USER_MODULES)
+    return installation.variables_as_target(tmp_path, tmp_path)
+
+
+def result_of(line, cwd, variables, exit_code=0):
+    command = ["python", "-m", "telegraft.impl", *line.split(), "--json"]
+    done = subprocess.run(command, cwd=cwd, env=variables, stdout=subprocess.PIPE, check=False)
+    assert done.returncode == exit_code, done.stdout
+    return json.loads(done.stdout)
 
 
 @pytest.mark.long
-def test_faults_tutorial_works_without_the_pth_file_next_to_modules_of_a_user(installation, tmp_path):
-    write_files(tmp_path, USER_MODULES)
-    variables = installation.variables_as_target(tmp_path, tmp_path)
-    demo, other_sections = FAULTS_TUTORIAL.read_text("utf-8").split("## Catch a bug")
-
-    def telegraft(line):
-        command = ["python", "-m", "telegraft.impl", *line.split(), "--json"]
-        return json.loads(subprocess.check_output(command, cwd=tmp_path, env=variables))
-
-    follow(demo.replace("$ telegraft demo", "$ telegraft demo --trace"), tmp_path, variables)
+def test_faults_tutorial_runs_a_valid_demo(as_target, tmp_path):
+    options = sized("--trace --no-report", "--trace")  # a later command of the page writes the report
+    follow(DEMO_PART.replace("$ telegraft demo", f"$ telegraft demo {options}"), tmp_path, as_target)
     record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
     assert (record["verdict"], record["seed"]) == ("valid", 1)
     assert_demo_is_recorded(record, tmp_path)
 
-    checked = telegraft("check runs/latest/history.jsonl --model chat")
+    checked = result_of("check runs/latest/history.jsonl --model chat", tmp_path, as_target)
     assert (checked["verdict"], checked["coverage"]) == ("valid", record["coverage"])
-    assert telegraft("model trace runs/latest")["committed"] > 50
+    assert result_of("model trace runs/latest", tmp_path, as_target)["committed"] > 50
 
-    follow(other_sections, tmp_path, variables)
+
+@pytest.mark.long
+def test_faults_tutorial_catches_a_bug_that_can_be_replayed(as_target, tmp_path):
+    load = sized("--clients 2 --rate 5", "")  # a scripted scenario finds this bug
+    follow(BUG_PART.replace("harness run", f"harness run {load} --junit junit.xml"), tmp_path, as_target)
+    assert "--bug stuck-mute" in ElementTree.parse(tmp_path / "junit.xml").find(".//failure").text
+
+    replayed = result_of("harness replay runs/latest --no-report", tmp_path, as_target, exit_code=1)
+    assert (replayed["verdict"], replayed["seed"]) == ("invalid", 1)
+
+
+@pytest.mark.long
+def test_faults_tutorial_shrinks_a_simulated_failure(as_target, tmp_path):
+    follow(SHRINKING_PART, tmp_path, as_target)
 
 
 def assert_demo_is_recorded(record, cwd):
