@@ -42,7 +42,10 @@ async def test_failed_load_is_repeated(autojump_clock):
 
 
 async def test_only_the_first_request_waits_for_a_thread_that_never_starts(autojump_clock):
-    preloader = Preloader(lambda function: trio.sleep_forever())
+    async def no_thread(function):
+        await trio.sleep_forever()
+
+    preloader = Preloader(no_thread)
 
     for _ in range(2):
         await preloader.load(list)
