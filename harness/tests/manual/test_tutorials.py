@@ -109,8 +109,7 @@ def test_faults_tutorial_runs_a_valid_demo(as_target, tmp_path):
 
 @pytest.mark.long
 def test_faults_tutorial_catches_a_bug_that_can_be_replayed(as_target, tmp_path):
-    load = sized("--clients 2 --rate 5", "")  # a scripted scenario finds this bug
-    follow(BUG_PART.replace("harness run", f"harness run {load} --junit junit.xml"), tmp_path, as_target)
+    follow(BUG_PART.replace("harness run", "harness run --junit junit.xml"), tmp_path, as_target)
     assert "--bug stuck-mute" in ElementTree.parse(tmp_path / "junit.xml").find(".//failure").text
 
     replayed = result_of("harness replay runs/latest --no-report", tmp_path, as_target, exit_code=1)
