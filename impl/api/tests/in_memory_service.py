@@ -17,7 +17,7 @@ from telegraft.impl.chat.commands import (
 )
 from telegraft.impl.chat.search_index import SearchIndex
 from telegraft.impl.chat.snowflake import TIME_SHIFT
-from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.tests.empty_machine import empty_machine
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 from telegraft.impl.tests.cleanup import closed_after_test
@@ -27,7 +27,7 @@ class InMemoryService:
     """Implements ``ChatService``."""
 
     def __init__(self):
-        self.machine = closed_after_test(ChatStateMachine.open(":memory:"))
+        self.machine = empty_machine()
         self.index = closed_after_test(SearchIndex(None))
         self.now_ms = 1_000_000
         self.step_limit = DEFAULT_LIMITS.step_units

@@ -12,14 +12,13 @@ from telegraft.impl.api import schemas
 from telegraft.impl.api.event_stream import EventStream
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.subscriptions import dispatcher as dispatcher_module
 from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.tests.empty_machine import empty_machine
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.http.stream import ClientStream
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
-from telegraft.impl.tests.cleanup import closed_after_test
 
 
 class Connection(ClientStream):
@@ -63,7 +62,7 @@ class Team:
     def __init__(self, nursery, limits=DEFAULT_LIMITS):
         self._nursery = nursery
         self._txn_ids = map(str, count())
-        self._machine = closed_after_test(ChatStateMachine.open(":memory:"))
+        self._machine = empty_machine()
         self.dispatcher = Dispatcher(self._machine, self._query, limits)
         self.ann = self.write(commands.CreateUser("a", "ann")).user_id
         self.bob = self.write(commands.CreateUser("b", "bob")).user_id

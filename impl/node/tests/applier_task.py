@@ -12,6 +12,7 @@ from telegraft.impl.chat.node.data_directory import is_disk_full
 from telegraft.impl.chat.rules.dispatch import is_short
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.logical_state import Progress
+from telegraft.impl.chat.tests.empty_machine import empty_machine
 from telegraft.impl.node.replication.applier import (
     Applier,
 )
@@ -21,7 +22,6 @@ from telegraft.impl.node.tests.inline_workers import InlineRunner
 from telegraft.impl.node.threads.disk_io import DiskMonitor
 from telegraft.impl.raft.events import Event
 from telegraft.impl.raft.messages import Base, Entry
-from telegraft.impl.tests.cleanup import closed_after_test
 
 ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)))
 
@@ -45,7 +45,7 @@ class FullDiskStateMachine(ChatStateMachine):
 
 
 def in_memory():
-    return closed_after_test(FullDiskStateMachine.open(":memory:"))
+    return empty_machine(FullDiskStateMachine)
 
 
 class Task:

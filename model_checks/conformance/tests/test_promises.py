@@ -11,9 +11,8 @@ from random import Random
 import pytest
 
 from telegraft.impl.chat import commands
-from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.tests.empty_machine import empty_machine
 from telegraft.impl.raft.messages import Entry
-from telegraft.impl.tests.cleanup import closed_after_test
 from telegraft.model_checks.conformance.chat_lockstep import request_of, stamped, to_impl, to_spec
 from telegraft.model_checks.mutants import Bug, injected, wrap
 from telegraft.spec import chat
@@ -40,7 +39,7 @@ class Specification:
 
 class StateMachine:
     def __init__(self):
-        self.machine = closed_after_test(ChatStateMachine.open(":memory:"))
+        self.machine = empty_machine()
 
     def execute(self, command):
         request = to_impl(command)

@@ -12,14 +12,13 @@ from hypothesis import strategies as st
 from telegraft.dev.sizes import sized
 from telegraft.impl.chat.commands import CatchUp, Cursor, QueryInSession
 from telegraft.impl.chat.rules import accounts as account_rules
-from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.subscriptions import dispatcher as feed_module
 from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
 from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
+from telegraft.impl.chat.tests.empty_machine import empty_machine
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.tests.budget import examples
-from telegraft.impl.tests.cleanup import closed_after_test
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep, to_spec
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types
@@ -50,7 +49,7 @@ class World:
     """A state machine with a feed, and subscribers that are compared with the specification whenever they read."""
 
     def __init__(self):
-        self.lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
+        self.lockstep = Lockstep(empty_machine())
         self.subscriptions = Dispatcher(self.lockstep.machine, self.ask, SMALL_LIMITS)
         self.users = [self.write(chat.CreateUser("t", f"user{number}")).user_id for number in range(USERS)]
         self.chats = [

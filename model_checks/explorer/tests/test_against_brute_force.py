@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from telegraft.dev.sizes import sampled, sized
 from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
+from telegraft.model_checks.explorer.audit import audited_search, model_audit
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.result import Verdict, to_behavior
@@ -30,6 +31,13 @@ graphs = st.dictionaries(
         tuple
     ),
 )
+
+
+@pytest.fixture(autouse=True)
+def no_confusable_classes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The states are numbers, and looking at every named tuple of the process would take most of the time."""
+    for module in (audited_search, model_audit):
+        monkeypatch.setattr(module, "confusable_classes", lambda *given: set())
 
 
 def reachable(edges: Edges, starts: set[int], inside: set[int]) -> set[int]:

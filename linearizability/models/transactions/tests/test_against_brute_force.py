@@ -17,6 +17,7 @@ from telegraft.dev.sizes import sized
 NAMES = [form + base for form in FORMS for base in BASES]
 KINDS = {"list-append": lambda history: history, "multi-register": as_registers}
 ONLY_LISTS = {"duplicate-element", "incompatible-order", "reordered-append"}
+SEED_WITH_G1C = 576  # which is rare among registers
 
 
 def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
@@ -90,8 +91,7 @@ def test_histories_match_brute_force(name: str, part: int) -> None:
     def seeds(count: int) -> range:
         return range(count * part, count * (part + 1))
 
-    fewest = 400 if name == "list-append" else 600  # G1c is rare among registers
-    seen = compare(name, map(small_history, seeds(sized(fewest, 9_000))))
+    seen = compare(name, map(small_history, [*seeds(sized(400, 9_000)), SEED_WITH_G1C]))
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
 
