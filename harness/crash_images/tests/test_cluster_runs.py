@@ -54,7 +54,7 @@ def test_bug_in_the_installation_of_a_snapshot_names_the_member_and_keeps_its_fi
     assert int((files / "log").read_text()) > len(snapshot)
 
 
-@sampled("list-append")
+@sampled("set-options1")
 @pytest.mark.parametrize(
     ("model", "options"),
     [
@@ -98,8 +98,8 @@ def test_interrupted_search_without_a_finding_is_unknown(cluster, tmp_path):
 
 def test_chat_that_cannot_complete_an_installation_is_found(tmp_path):
     options = ["--nodes=3", "--faults=crash-images", "--seed=1", "--no-report"]
-    options += sized(["--duration=3", "--fail-fast"], ["--duration=10"])
-    record = run_search([f"--system={CHAT}", f"--out={tmp_path}", *options])
+    options += sized(["--duration=5", "--clients=4", "--rate=2", "--fail-fast"], ["--duration=10"])
+    record = run_search([f"--system={CHAT}", f"--out={tmp_path}", *options], f"{__package__}.{CHAT.stem}")
     assert record["verdict"] == "invalid", record["reason"]
     finding = record["crash_images"]["findings"][0]
     assert (finding["state"], finding["cannot"]) == ("kill", "restart")
