@@ -15,7 +15,7 @@ from rich.console import Console
 from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.report.tests.records import show
 from telegraft.harness.systems import registry
-from telegraft.harness.systems.tests.forked_commands import run_harness
+from telegraft.harness.systems.tests.forked_commands import UNSTRETCHED, run_harness
 
 pytestmark = pytest.mark.long
 
@@ -55,20 +55,20 @@ def skip_if_missing(mode):
         pytest.skip(f"{engine} is not installed: `apt install {LIBRARY_PACKAGES[engine]}`")
 
 
-def run(mode, out, arguments, seed=1):
+def run(mode, out, arguments, seed=1, constants=None):
     """Return the verdict.json of a run with one node."""
     flags = ["--nodes", "1", "--out", out, "--seed", seed, *arguments.split()]
     if mode in BUILT_IN:
         return run_harness([*flags, *BUILT_IN[mode].split()])
-    return run_harness([*flags, "--system", ADAPTER, "--option", f"engine={mode}"])
+    return run_harness([*flags, "--system", ADAPTER, "--option", f"engine={mode}"], constants=constants)
 
 
-def run_seeds(mode, out, clients=8):
+def run_seeds(mode, out, clients=8, constants=None):
     skip_if_missing(mode)
     # With five syncs per commit, a rollback journal needs longer for the 200 operations of a valid run.
     duration_s = 20 if mode == "sqlite-delete-extra" else sized(3, 8)
     arguments = f"{POWER_LOSS} --duration {duration_s} --clients {clients} --no-report"
-    records = [run(mode, out, arguments, seed) for seed in SEEDS]
+    records = [run(mode, out, arguments, seed, constants) for seed in SEEDS]
     faults = sum(record["faults"]["kill"] for record in records)
     during_sync = sum(record["power_losses_during_sync"] for record in records)
     verdicts = dict(Counter(record["verdict"] for record in records))
@@ -83,7 +83,11 @@ def test_a_safe_mode_is_valid_with_every_seed(mode, tmp_path):
 
 @pytest.mark.parametrize("mode", UNSAFE)
 def test_an_unsafe_mode_is_invalid_with_every_seed(mode, tmp_path):
-    assert {record["verdict"] for record in run_seeds(mode, tmp_path, clients=sized(2, 8))} == {"invalid"}
+    # These modes rarely sync, so the later crashes of a fault wait in vain for their calls.
+    records = run_seeds(
+        mode, tmp_path, clients=sized(2, 8), constants=UNSTRETCHED | {"faults.families.kill.REPEAT_S": 0}
+    )
+    assert {record["verdict"] for record in records} == {"invalid"}
 
 
 @pytest.mark.external
@@ -129,7 +133,7 @@ def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
 
 def test_a_disk_fault_that_meets_no_sync_makes_the_run_unknown(tmp_path):
     arguments = f"--faults disk-slow,disk-failing --duration 2 --clients {sized(2, 8)} --no-report"
-    record = run("sqlite-wal-off", tmp_path, arguments)
+    record = run("sqlite-wal-off", tmp_path, arguments, constants=UNSTRETCHED | {"faults.nemesis.RETRIES": 1})
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["disk-slow", "disk-failing"])
     assert all("missed: there was no sync" in note for note in record["fault_notes"])
 

@@ -10,10 +10,12 @@ import json
 import os
 import subprocess
 import sys
+from ast import literal_eval
 from functools import cache
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from telegraft.dev.sizes import sized
 from telegraft.impl.runtime.processes.shutdown import parent_death_hook
@@ -23,28 +25,37 @@ PRELOADED = (
     "telegraft.impl.cli.app",
     "telegraft.harness.cli.run",
     "telegraft.harness.one_run",
+    "telegraft.harness.run.own_network",
+    "telegraft.harness.run.run_setup",
     "telegraft.harness.system_runs.system_run",
+    "psutil",
 )
 
 FEW_CLIENTS = sized(["--clients=2"], [])
 """The options of a run whose verdict does not depend on the number of its operations."""
 
+UNSTRETCHED = {"run.phases.Run._schedule_scale": 1.0}
+"""The constants of such a run if it has no elections either. A busy machine then extends only its timeouts."""
 
-def run_harness(flags, variables=None):
+
+def run_harness(flags, variables=None, constants=None):
     """Return the JSON verdict of ``telegraft harness run``."""
-    done = run_command(["harness", "run", "--json", *flags], variables)
+    done = run_command(["harness", "run", "--json", *flags], variables, constants=constants)
     assert done.stdout, done.stderr
     return json.loads(done.stdout)
 
 
-def run_command(words, variables=None, cwd=None):
-    """Return the exit code and the text output of ``telegraft`` with these arguments."""
+def run_command(words, variables=None, cwd=None, constants=None):
+    """Return the exit code and the text output of ``telegraft`` with these arguments.
+
+    At the small size, ``constants`` has values for names in the harness, such as ``faults.nemesis.RETRIES``.
+    """
     parent = _parent()
     words = list(map(str, words))
     with TemporaryDirectory() as outputs:
-        request = [words, os.environ | (variables or {}), str(cwd or Path.cwd()), outputs]
+        request = [words, os.environ | (variables or {}), str(cwd or Path.cwd()), outputs, sized(constants or {}, {})]
         try:
-            print(json.dumps(request), file=parent.stdin, flush=True)
+            print(repr(request), file=parent.stdin, flush=True)
             code = int(parent.stdout.readline())
         except BaseException:  # the next command would get the exit code of this one
             _parent.cache_clear()
@@ -72,18 +83,20 @@ def _serve():
     for line in sys.stdin:
         if (child := os.fork()) == 0:
             end_with_parent()
-            _become_command(*json.loads(line))
+            _become_command(*literal_eval(line))
         _, status = os.waitpid(child, 0)
         print(os.waitstatus_to_exitcode(status), flush=True)
 
 
-def _become_command(words, environment, cwd, outputs):
+def _become_command(words, environment, cwd, outputs, constants):
     for descriptor, path in enumerate([os.devnull, f"{outputs}/1", f"{outputs}/2"]):
         with open(path, "ab" if descriptor else "rb") as file:
             os.dup2(file.fileno(), descriptor)
     os.chdir(cwd)
     os.environ.clear()
     os.environ.update(environment)
+    for name, value in constants.items():
+        patch(f"telegraft.harness.{name}", value).start()
     sys.argv = ["telegraft", *words]
     sys.exit(app.main())
 

@@ -16,6 +16,7 @@ def copy(source, sink):
 
 if __name__ == "__main__":
     node = socket.socket()
-    node.connect((os.environ["HOST"], int(os.environ["PORT"])))
+    if error := node.connect_ex((os.environ["HOST"], int(os.environ["PORT"]))):
+        raise SystemExit(f"cannot connect: {os.strerror(error)}")  # a traceback takes longer than the rest of a start
     _thread.start_new_thread(copy, (0, node.fileno()))
     copy(node.fileno(), 1)

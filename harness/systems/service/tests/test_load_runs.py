@@ -8,7 +8,13 @@ import pytest
 
 from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.faults.nemesis import RETRIES
-from telegraft.harness.systems.service.tests.test_tier_runs import RUN, application, codes
+from telegraft.harness.systems.service.tests.test_tier_runs import (
+    IDLE_TIER,
+    RUN,
+    USED_UP_PATIENCE_S,
+    application,
+    codes,
+)
 from telegraft.harness.systems.tests.forked_commands import run_harness
 
 pytestmark = pytest.mark.long
@@ -70,12 +76,13 @@ def test_useless_load_is_unknown_although_the_check_has_traffic(flags, load, err
 
 def test_tier_that_only_the_check_uses_is_idle(flags):
     text = service(check=DUPLICATES.replace(" db ", " other "), more=f'[tier.other]\ncommand = "{RUN} db"')
-    record = run_harness(flags(text, *SHORT, f"--rate={sized(1, 5)}"))  # the run waits long for the tier
+    record = run_harness(flags(text, *SMOKE), constants=IDLE_TIER)
     assert record["coded_doubts"] == [{"code": "tiers-unused", "tiers": ["other"]}]
 
 
 def test_check_beside_a_model_has_its_own_verdict(flags):
-    record = run_harness(flags('check = "head -n 1 $NODE_DIR/../db/rows"' + application(), *SMOKE))
+    text = 'check = "head -n 1 $NODE_DIR/../db/rows"' + application(patience_s=USED_UP_PATIENCE_S)
+    record = run_harness(flags(text, *SMOKE))
     assert (record["history_verdict"], record["anomaly"]) == ("valid", "failed-check")
 
 

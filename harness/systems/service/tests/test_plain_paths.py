@@ -17,9 +17,16 @@ from telegraft.harness.systems.service.commands import Call
 from telegraft.harness.systems.service.plain_paths import SPECIAL, PlainPaths
 from telegraft.harness.systems.service.tests.test_set_up_mistakes import HTTP, STORE
 from telegraft.harness.systems.system import Site
-from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_harness
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, UNSTRETCHED, run_harness
 
 AWKWARD = 'My  Ann\'s "$(touch x)" `touch x`; *\\ \n#'
+
+
+@pytest.fixture
+def tmp_path():
+    """Each entry of the folders above gets a link, and pytest's folder has one for each earlier test."""
+    with tempfile.TemporaryDirectory() as name:
+        yield Path(name).resolve()
 
 
 @pytest.fixture
@@ -160,6 +167,6 @@ def test_run_has_volumes_at_the_real_folder_and_removes_its_links(namespaces, tm
     (folder / "store.toml").write_text(f"command = {command}\nport = 8000\nvolumes = {volumes}\n{HTTP}")
 
     flags = ["--nodes=1", "--faults=none", "--duration=2", *FEW_CLIENTS, "--no-report"]
-    record = run_harness([f"--system={folder}/store.toml", f"--out={folder}/runs", *flags])
+    record = run_harness([f"--system={folder}/store.toml", f"--out={folder}/runs", *flags], constants=UNSTRETCHED)
     assert record["verdict"] == "valid", record["reason"]
     assert [*links.iterdir(), *(folder / "data").iterdir()] == []

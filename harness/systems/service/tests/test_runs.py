@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.dev.sizes import sampled
+from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cluster.machines import namespaces
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
-from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
+from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, UNSTRETCHED, run_command, run_harness
 from telegraft.impl.runtime.processes.supervisor import with_descendants
 
 pytestmark = pytest.mark.long
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.long
 COMMAND = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run"]
 
 SERVICE = f"""
-command = {json.dumps([sys.executable, "-P", str(Path(__file__).with_name("relay_store.py"))])}
+command = {json.dumps([sys.executable, "-I", "-S", str(Path(__file__).with_name("relay_store.py"))])}
 port = 8000
 volumes = ["/relay_store"]
 fault_s = [0.5, 0.8]
@@ -35,8 +35,14 @@ write.request = "GET /$key/$value"
 """
 
 
+def pinned_load(nodes):
+    """Return the lightest load that keeps writers on every node, which takes more clients than nodes."""
+    return sized([f"--clients={nodes + 1}", "--rate=12"], [])
+
+
 def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tmp_path):
-    record = run_harness(flags(SERVICE, "--faults=partition,kill", "--duration=6", *FEW_CLIENTS))
+    arguments = flags(SERVICE, "--faults=partition,kill", "--duration=6", *pinned_load(nodes=2))
+    record = run_harness(arguments, constants=UNSTRETCHED | {"faults.families.kill.REPEAT_S": 0})
     assert record["verdict"] == "valid", record["reason"]
     assert (tmp_path / "latest/nodes/1/relay_store/health").exists()
     assert not (tmp_path / "latest/nodes/machines").exists()
@@ -57,7 +63,7 @@ def test_a_member_that_loops_cannot_rejoin_unlike_one_that_catches_up(flags, tmp
     schedule = tmp_path / "faults.json"
     schedule.write_text(json.dumps([{"family": "kill", "nodes": [3], "start_s": 0.5, "duration_s": 0.2}]))
 
-    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=2", "--nodes=3", *FEW_CLIENTS))
+    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=2", "--nodes=3", *pinned_load(nodes=3)))
     assert record["verdict"] == verdict, record["reason"]
     assert reason in record["reason"]
     assert (tmp_path / "latest/nodes/3/mark").exists()
@@ -73,7 +79,7 @@ def test_campaign_finds_stale_reads(flags):
 def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
     text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
-    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", *FEW_CLIENTS))
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", *FEW_CLIENTS), constants=UNSTRETCHED)
     assert record["verdict"] == verdict, record["reason"]
 
 
@@ -106,14 +112,15 @@ def test_image_supplies_the_entry_point_and_the_file_adds_to_it(flags, tmp_path)
 
 
 def test_volumes_scratch_files_and_files_have_variables(flags, tmp_path):
-    store = [sys.executable, "-P", str(Path(__file__).with_name("relay_store.py"))]
+    store = [sys.executable, "-I", "-S", str(Path(__file__).with_name("relay_store.py"))]
     (tmp_path / "cache").mkdir()
     script = 'cat /etc/$name > $here/cache/$id; exec "$@"'
     more = f'command = {json.dumps(["sh", "-c", script, "sh", *store])}\nscratch_files = ["$here/cache/$id"]\n'
     more += 'files."/etc/$name" = "$id ${}id"\n'
     rest = SERVICE.split("\n", 2)[2].replace('"/relay_store"', '"$here/data-$id"')
 
-    record = run_harness(flags(more + rest, "--faults=none", "--lose-unsynced", "--duration=2", *FEW_CLIENTS))
+    arguments = flags(more + rest, "--faults=none", "--lose-unsynced", "--duration=2", *FEW_CLIENTS)
+    record = run_harness(arguments, constants=UNSTRETCHED)
     assert (tmp_path / f"latest/nodes/1{tmp_path}/data-1/health").exists(), record["reason"]
     assert not (tmp_path / "data-1").exists()
     assert (tmp_path / "cache/2").read_text() == "2 $id"

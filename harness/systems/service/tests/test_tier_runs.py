@@ -9,7 +9,7 @@ import pytest
 
 from telegraft.dev.sizes import sampled, sized
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
-from telegraft.harness.systems.tests.forked_commands import FEW_CLIENTS, run_command, run_harness
+from telegraft.harness.systems.tests.forked_commands import run_command, run_harness
 
 pytestmark = pytest.mark.long
 
@@ -17,18 +17,32 @@ RUN = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).with_name("tier
 
 WORKERS = f'[tier.worker]\ncommand = "{RUN} worker"\nnodes = 2\nrestart = true'
 
-LIGHT_LOAD = sized(["--clients=2", "--rate=10"], [])
-"""The clients also work while a run waits for its tiers, so its CPU time depends on the rate more than the duration."""
+LIGHT_LOAD = sized(["--clients=3", "--rate=7"], [])
+"""The clients also work while a run waits for its tiers, so its CPU time depends on the rate more than the duration.
+
+Each node has pinned writers only if there are more clients than nodes. A run waits in vain for a node without clients.
+"""
 
 SHORT = ("--faults=none", "--duration=2", *LIGHT_LOAD)
 
+BRIEF_OUTAGES = sized(["--fault-duration=0.5..1.2"], [])
 
-def application(app="", db="", more=""):
+QUICK_WORKERS = {"faults.worker_readiness.WORKING_S": 0.5, "faults.worker_readiness.CYCLE_S": 0.1}
+"""The constants for workers that poll all the time."""
+
+IDLE_TIER = {"faults.activity.wait_until.__defaults__": (2.0,), "faults.worker_readiness.START_S": 1.0, **QUICK_WORKERS}
+"""The constants of a run that waits in vain for a tier."""
+
+USED_UP_PATIENCE_S = sized(3, 8)
+"""For a run that waits until the end of its patience."""
+
+
+def application(app="", db="", more="", patience_s=8):
     return f"""
 command = "{RUN} app {app}"
 port = 8000
 model = "eventual-set"
-patience_s = 8
+patience_s = {patience_s}
 keeps_startup_names = true
 http.add.request = "POST /$key/$value"
 http.read.request = "GET /$key"
@@ -65,7 +79,8 @@ def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links
 
 
 def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=16", "--fail-fast", *LIGHT_LOAD))
+    options = [f"--duration={sized(12, 16)}", "--fail-fast", *BRIEF_OUTAGES, *LIGHT_LOAD]
+    record = run_harness(flags(application(more=WORKERS), *options), constants=QUICK_WORKERS)
     assert record["verdict"] == "valid", record["reason"]
     assert "left out" not in record["reason"]
     assert "run-not-shortened" in [warning["code"] for warning in record["coded_warnings"]]  # the model is eventual
@@ -75,20 +90,23 @@ def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, t
 
 
 def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags, tmp_path):
-    record = run_harness(flags(application(more=WORKERS), "--duration=3", *sized(LIGHT_LOAD, ["--rate=50"])))
+    options = ["--duration=3", *BRIEF_OUTAGES, *sized(LIGHT_LOAD, ["--rate=50"])]
+    record = run_harness(flags(application(more=WORKERS), *options), constants=QUICK_WORKERS)
     assert record["verdict"] == "valid", record["reason"]
     left_out = "warning: left out: kill of the top-level nodes, lost replies from db to "
     assert any(line.startswith(left_out) for line in record["headline"])
 
-    replayed = json.loads(run_command([*shlex.split(record["replay"])[1:], "--json", "--no-report"]).stdout)
-    assert saved_faults(replayed) == saved_faults(record)
+    replayed = run_command([*shlex.split(record["replay"])[1:], "--json", "--no-report"], constants=QUICK_WORKERS)
+    assert saved_faults(json.loads(replayed.stdout)) == saved_faults(record)
 
 
 @sampled("-invalid")
 @pytest.mark.parametrize(("db", "verdict"), [("syncs", "valid"), ("", "invalid")])
 def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
-    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4", *LIGHT_LOAD]
-    record = run_harness(flags(application(db=db), *options))
+    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4", *BRIEF_OUTAGES, *LIGHT_LOAD]
+    # The later crashes of a fault would wait in vain for the syncs of a database that makes none.
+    few_crashes = {"faults.families.kill.REPEAT_S": 0, "faults.families.kill.MIXED_SHARE": 0}
+    record = run_harness(flags(application(db=db, patience_s=USED_UP_PATIENCE_S), *options), constants=few_crashes)
     assert record["verdict"] == verdict, record["reason"]
     assert verdict == "valid" or any(note.startswith("power loss of db at") for note in record["fault_notes"])
 
@@ -98,7 +116,8 @@ def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
 @pytest.mark.parametrize(("restart", "words"), [("true", "does not stay up"), ("false", "restart = true")])
 def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, model, restart, words):
     worker = f"[tier.worker]\ncommand = \"sh -c 'echo no module; exit 1'\"\nrestart = {restart}"
-    record = run_harness(flags(application(app, more=worker), f"--model={model}", *SHORT))
+    text = application(app, more=worker, patience_s=USED_UP_PATIENCE_S)
+    record = run_harness(flags(text, f"--model={model}", *SHORT), constants=IDLE_TIER)
     assert codes(record)[:1] == ["node-crashed"], record["reason"]
     assert words in record["reason"]
     assert "no module" in record["reason"]
@@ -106,7 +125,8 @@ def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app
 
 def test_faults_on_a_tier_that_nothing_uses_are_not_valid(flags):
     text = application(more='[tier.cache]\ncommand = "sleep 600"')
-    record = run_harness(flags(text, "--faults=kill", "--targets=cache", "--duration=2", *LIGHT_LOAD))
+    options = ["--faults=kill", "--targets=cache", "--duration=2", *BRIEF_OUTAGES, *LIGHT_LOAD]
+    record = run_harness(flags(text, *options), constants=IDLE_TIER)
     assert codes(record) == ["tiers-unused"]
 
 
@@ -117,7 +137,7 @@ def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
         save_image(tmp_path / f"{name}.tar", [{**programs("sh", "sleep"), "entry": entry}], Entrypoint=["/entry"])
         more += f'[tier.{name}]\nimage = "{name}.tar"\nnodes = 2\nvolumes = ["/data"]\nfiles."/own" = "$id $peers"\n'
 
-    record = run_harness(flags(application(more=more), *SHORT))
+    record = run_harness(flags(application(more=more), *SHORT), constants=IDLE_TIER)
     assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
     assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
     assert "no traffic connects a or b" in record["reason"]
@@ -130,18 +150,22 @@ def test_run_without_faults_waits_for_a_tier_that_starts_slowly(flags):
 
 
 def test_reads_that_return_one_page_are_not_lost_writes(flags):
-    assert codes(run_harness(flags(application(db="pages"), "--faults=none", "--duration=2")))[0] == "reads-paged"
+    text = application(db="pages", patience_s=USED_UP_PATIENCE_S)
+    assert codes(run_harness(flags(text, "--faults=none", "--duration=2")))[0] == "reads-paged"
 
 
 def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
-    text = application(db="fragile", more="restart = true")
-    record = run_harness(flags(text, "--faults=kill", "--targets=db", "--duration=2", *LIGHT_LOAD))
+    text = application(db="fragile", more="restart = true", patience_s=USED_UP_PATIENCE_S)
+    options = ["--faults=kill", "--targets=db", "--duration=2", *BRIEF_OUTAGES, *LIGHT_LOAD]
+    waits = {"faults.outage.STOPPED_S": 1.0, "faults.nemesis.START_S": 1.0, "run.phases.WARM_UP_S": 3.0}
+    record = run_harness(flags(text, *options), constants=IDLE_TIER | waits)
     assert record["anomaly"] == "failed-restart"
 
 
 def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
     slow = f"[tier.worker]\ncommand = \"sh -c 'sleep 4; exec {RUN} worker'\"\nrestart = true"
-    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape", *FEW_CLIENTS)
+    load = sized(["--clients=3", "--rate=12"], [])
+    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape", *load)
     record = run_harness([flag for flag in arguments if flag != "--seed=1"])
     assert record["verdict"] == "valid", record["reason"]
     assert "left out: " in record["reason"]
