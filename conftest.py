@@ -29,6 +29,7 @@ from pathlib import Path
 from types import FrameType
 
 import pytest
+import structlog
 import trio._core._run as scheduler
 import typer.testing
 from hypothesis import settings
@@ -48,6 +49,7 @@ settings.register_profile("fresh", derandomize=False, database=None, deadline=No
 settings.load_profile("telegraft")
 providers.is_local_module_file = lambda path: False
 gc.set_threshold(10_000)  # fewer collections save CPU time
+structlog.get_config()["processors"][-1].exception_formatter = structlog.dev.plain_traceback  # rich ones are slow
 
 # Converting an application is slow, so the result is reused until the application gets more commands.
 _command_of = cache(lambda app, *_sizes: typer.main.get_command(app))

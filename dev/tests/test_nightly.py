@@ -90,6 +90,7 @@ async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, m
     assert collected.notes == ["long 2: stopped at the end of the time budget; to run it: run long 2"]
 
 
+@pytest.mark.long
 def test_the_reports_say_what_the_budget_left_out(script, tmp_path, monkeypatch, capsys):
     slow = Group("tests at full size", iter([[script("share", "import time; time.sleep(60)")]]), 1)
     monkeypatch.setattr(nightly, "IN_EVERY_RUN", ())

@@ -16,7 +16,7 @@ from typer.models import CommandInfo
 
 from telegraft.impl.cli import operator_commands as commands
 from telegraft.impl.cli.help import Application, PlainGroup
-from telegraft.impl.cli.node.startup import run_node, run_state_machine
+from telegraft.impl.cli.node.startup import fast_imports, run_node, run_state_machine
 from telegraft.impl.cli.options import ConfigOption
 from telegraft.impl.cli.pipes import drain
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
@@ -108,7 +108,9 @@ def validate(
     Examples:
         telegraft validate --config node.toml
     """
-    raise typer.Exit(validate_command.main(config, join=join))
+    with fast_imports():
+        main = validate_command.main
+    raise typer.Exit(main(config, join=join))
 
 
 @app.command()

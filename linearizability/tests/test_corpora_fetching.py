@@ -32,6 +32,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.mark.long
 def test_a_missing_history_skips_its_test_until_it_is_fetched(repository: Path) -> None:
     with pytest.raises(pytest.skip.Exception, match=corpora.FETCH_COMMAND):
         corpora.read_or_skip("sample", "one.jsonl")
@@ -44,6 +45,7 @@ def test_a_missing_history_skips_its_test_until_it_is_fetched(repository: Path) 
     assert corpora.main([]) == ExitCode.VALID, "files that are present need no repository"
 
 
+@pytest.mark.long
 def test_a_failed_fetch_gives_unknown(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
     shutil.rmtree(repository)
     assert corpora.main(["--test"]) == ExitCode.UNKNOWN

@@ -19,6 +19,7 @@ from telegraft.harness.workloads.load_workload import LOAD_TIMEOUT_S
 from telegraft.impl.runtime.config import NodeConfig
 
 
+@pytest.mark.long
 def test_generated_pages_match_the_code():
     stale = [page for page in PAGES if (FOLDER / page).read_text(encoding="utf-8") != current_text(page)]
     assert stale == [], "run: make generate"

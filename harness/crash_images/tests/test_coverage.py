@@ -51,6 +51,7 @@ async def test_valid_search_has_started_every_image_that_it_claims(tmp_path, aut
     assert set(check.system.restored) >= {image for one in takes for image in one.images.values()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("place", "state"), list(product(PLACES, STATES)))
 async def test_one_bad_image_is_found_wherever_it_is(tmp_path, autojump_clock, place, state):
     takes = distinct_images()
@@ -58,6 +59,7 @@ async def test_one_bad_image_is_found_wherever_it_is(tmp_path, autojump_clock, p
     assert outcome(await searched(tmp_path, takes), VALID) == "invalid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("place", "state"), list(product(PLACES, STATES)))
 async def test_image_that_the_search_skips_is_never_claimed(tmp_path, autojump_clock, monkeypatch, place, state):
     skipped = take(place).place, 50, state

@@ -87,6 +87,7 @@ async def test_earlier_visit_is_checked_too(search, autojump_clock):
     assert (await search(take(at_ns=45, kill=LOST), take(kill=GOOD))).verdict == "stale-read"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("trouble", ["unhealthy", "closed", "silent", "status 503", "corrupt", "locked"])
 @pytest.mark.parametrize("for_s", [PATIENCE_S - 3, PATIENCE_S + 4])
 async def test_only_errors_that_outlast_the_patience_are_a_violation(search, autojump_clock, trouble, for_s):
@@ -293,6 +294,7 @@ async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, t
     assert result.verdict == "failed-restart"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("slowdown", "left_s", "is_finished"), [(1, math.inf, False), (3, math.inf, True), (3, 11 * PATIENCE_S, False)]
 )

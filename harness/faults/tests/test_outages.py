@@ -188,6 +188,7 @@ def test_replay_does_not_require_an_outage_without_chosen_victims():
     assert next(row for row in rows if row.name == "scheduled faults that started").required == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("has_jobs", "has_heartbeats"), [(True, False), (True, True), (False, False)])
 async def test_each_kill_waits_until_the_workers_have_begun_again(autojump_clock, has_jobs, has_heartbeats):
     application = Application((8, 8), has_jobs=has_jobs)

@@ -45,6 +45,7 @@ def test_the_first_line_is_the_verdict_and_one_sentence(name: str) -> None:
     assert first_sentence(text) == (text, "")
 
 
+@pytest.mark.long
 @each_recording
 def test_a_narrow_screen_gets_the_first_sentence_as_one_line(name: str) -> None:
     result = recorded(name)

@@ -33,6 +33,7 @@ def read(file):
     return json.loads(file.read_text())
 
 
+@pytest.mark.long
 def test_fixed_seeds_give_the_recorded_schedules(folder):
     params = load_params(folder)
     digest = hashlib.sha256()

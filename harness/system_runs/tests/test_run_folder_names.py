@@ -21,6 +21,7 @@ def first_site(system, folder):
     return sites[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["mariadb", "nats", "postgresql", "rabbitmq", "redis", "zookeeper"])
 def test_scripts_and_configuration_files_do_not_contain_the_folder(name, tmp_path, monkeypatch):
     monkeypatch.setattr(postgresql, "switch_user_command", lambda folder: [])

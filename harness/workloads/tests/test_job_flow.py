@@ -88,6 +88,7 @@ async def test_job_that_is_read_late_is_no_sign_of_recent_work(autojump_clock):
     assert flow.worked_s == 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("model", "given", "is_paced"),
     [("eventual-set", {}, True), ("eventual-set", {"rate_per_client": 25}, False), ("set", {}, False)],

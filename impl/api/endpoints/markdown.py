@@ -36,7 +36,7 @@ class MarkdownNode(Body):
     """An element, named as in HTML. Strings are text, never markup, and keep their line breaks."""
 
     tag: markdown.Tag
-    children: tuple[MarkdownNode | str, ...]
+    children: tuple["MarkdownNode | str", ...]  # noqa: UP037 - or each start would load a module to quote it
     href: str | None = Field(None, description="Of `a`: an `http`, `https` or `mailto` URL.")
     start: int | None = Field(None, description="Of `ol`: the first number, unless it is 1.")
     language: str | None = Field(None, description="Of `pre`: the text after the opening fence.")

@@ -152,6 +152,7 @@ def test_unicode_table_matches_its_definition():
     assert rules.normalize("NFC", decomposed) == unicodedata.normalize("NFC", decomposed)
 
 
+@pytest.mark.long
 def test_every_python_gives_the_same_results():
     """The digest was recorded on Unicode 14.0. Later tables must not change it.
 

@@ -39,6 +39,7 @@ def test_name_or_link_prints_the_page(arguments, file):
     assert manual(*arguments, "--path").stdout == f"{(DOCS / file).resolve()}\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("page", "advice"),
     [

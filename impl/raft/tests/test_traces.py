@@ -40,6 +40,7 @@ def accepted(trace: Trace) -> bool:
     return True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("trace", TRACES, ids=name)
 def test_golden_trace_matches_the_core(trace: Trace, request: pytest.FixtureRequest) -> None:
     text = trace.path.read_text(encoding="utf-8")

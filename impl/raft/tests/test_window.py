@@ -123,6 +123,7 @@ def test_contacts_keep_a_leader_for_a_while_and_confirm_no_read(leads):
     assert CONTACT_ELECTION_TIMEOUTS < timeouts <= CONTACT_ELECTION_TIMEOUTS + 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.parametrize("wrong", [{"peer": 9}, {"term": 0}, {"term": 9}, {"leader_id": 0}, {"leader_id": 3}])
 def test_only_a_contact_between_a_leader_and_its_follower_counts(leads, wrong):

@@ -45,6 +45,7 @@ def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypat
     assert junit_tag(tmp_path / "r.xml") == "error"
 
 
+@pytest.mark.long
 def test_a_crash_while_the_package_is_imported_exits_with_3():
     program = (
         "import runpy, sys; sys.modules['linearizability.history'] = None; "

@@ -294,6 +294,7 @@ def test_a_history_cannot_clear_the_check_of_its_run(tmp_path, check, code):
     assert "`check` was not repeated" in result["text"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("own", ["valid", "invalid", None])
 @pytest.mark.parametrize("names_model", [False, True], ids=["today", "as release 0.9.0 wrote it"])
 def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, names_model):

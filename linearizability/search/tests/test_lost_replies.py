@@ -20,6 +20,7 @@ def test_a_correct_history_takes_a_few_configurations_per_call(models, seed):
     assert check(models.plain(), operations, max_configurations=6000).verdict == "valid"
 
 
+@pytest.mark.long
 @each_model
 def test_the_recommended_hooks_decide_a_stale_read(models):
     operations, stale = with_stale_read(history(Server(models.plain()), Shape(400, 8, 0.08)))

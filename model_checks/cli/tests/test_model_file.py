@@ -247,6 +247,7 @@ def test_goal_that_only_the_shown_path_misses_is_not_called_unreached(level):
     assert "not reached" not in result.stdout + Path("page.html").read_text()
 
 
+@pytest.mark.long
 def test_the_command_on_the_page_replays_the_counterexample_without_a_saved_path():
     check(TANK, "--constants 'Size(liters=3)' --html page.html")
     replayed = run_command_of("page.html")

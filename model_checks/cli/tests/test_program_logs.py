@@ -308,6 +308,7 @@ def test_line_without_an_action_gets_its_keys_and_the_filter_only_if_that_leaves
     assert ("jq" in result.stderr) == has_filter
 
 
+@pytest.mark.long
 def test_filter_keeps_exactly_the_steps_even_if_they_are_torn():
     others = 'warning: old\n7\n"action"\nnull\n[1]\n\n{main} up\n{"msg": {"action": 1}}\n{"action": null}\n'
     steps = [FILL, '{"Action": "Fill", "tx": 9007199254740993}\n', '{"time": 1, "act\n', f"loading{FILL}", DRAW]
@@ -332,6 +333,7 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
         assert "each file was checked alone" in text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "content", "exit_code"),
     [

@@ -37,6 +37,7 @@ def only_groups(model):
     return SimpleNamespace(**{name: getattr(model, name) for name in names})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [*SEARCHES, {"grouped": False}, {"symmetry": True}])
 def test_object_without_plain_functions_has_the_same_states(options):
     model = Counting(most=2)

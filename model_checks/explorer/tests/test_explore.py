@@ -245,6 +245,7 @@ def test_the_reported_step_is_the_violating_one():
         assert not kept.holds(None, path.states[-2], path.actions[-1], path.states[-1])
 
 
+@pytest.mark.long
 def test_an_incomplete_search_is_unknown():
     path = Walk({n: (("go", n + 1),) for n in range(50)})
     for how in (

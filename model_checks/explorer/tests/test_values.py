@@ -94,6 +94,7 @@ def command(tmp_path, monkeypatch):
     return command
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("value", "change"),
     [*VALUES.items(), ("Plain(n)", "Plain(count=1) -> Plain(count=2)"), ("n, lambda: n", "<lambda>")],
@@ -317,6 +318,7 @@ def test_false_of_another_language_is_not_taken_for_true(command):
 # --- saved runs ---
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("value", [*VALUES, "Kind.TICK, b'x', float('inf'), frozenset({(n, None)})"])
 def test_saved_runs_follow_their_model_and_no_other(command, value):
     model = holding(value) + "def good(s): return True\n"
@@ -325,6 +327,7 @@ def test_saved_runs_follow_their_model_and_no_other(command, value):
     assert command("trace runs --model model.py", model + "def step(c, s, a): return s[0] + 1, value(0)").exit_code == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "action", ["'Tick(1)'", "3", "(Kind.TICK, 1)", "Kind.TICK", "Yes(1)", "Named(Kind.TICK)", "Attrs(1)", "(1, 2)"]
 )

@@ -100,6 +100,7 @@ AMBIGUOUS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("predicate", AMBIGUOUS)
 def test_ambiguous_result_is_refused_in_every_kind_of_property(predicate):
     kinds = (Always, EachServer, EachPair, EachStep, EachServerStep, Sometimes, SometimesStep)

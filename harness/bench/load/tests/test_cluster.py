@@ -112,6 +112,7 @@ def test_an_invalid_url_is_refused(url):
     assert "--cluster" in result.output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [

@@ -179,6 +179,7 @@ NO_SUCCESS = doubts.TooFew(event="cas that succeeded", required=1, observed=0, a
 NOTHING = {"faults": {}, "fault_outcomes": {}}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("family", "change", "row", "verdict"),
     [

@@ -45,6 +45,7 @@ async def play_scenarios_and_back_up(run):
             await run.service.http.get(run.service.urls[1] + path, headers={"Authorization": f"Bearer {token}"})
 
 
+@pytest.mark.long
 def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tmp_path):
     record(tmp_path, play_scenarios_and_back_up, needs_login=True)
     result = checked(tmp_path)

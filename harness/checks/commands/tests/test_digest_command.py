@@ -122,6 +122,7 @@ async def test_command_that_cannot_start_keeps_its_message(prepared, autojump_cl
         await prepared(before=Mock(side_effect=AdapterError("it cannot be started")))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("answer", "expected"),
     [

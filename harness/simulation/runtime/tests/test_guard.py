@@ -20,6 +20,7 @@ def start_child():
     subprocess.run([sys.executable, "-P", "-S", "-c", ""], check=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("create", "resource"), [(open_socket, "socket"), (start_child, "child process")])
 def test_an_escape_names_its_caller_even_if_it_is_caught(create, resource):
     message = f"{__name__}, line {create.__code__.co_firstlineno + 1}, created a real {resource}"

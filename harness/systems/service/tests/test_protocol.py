@@ -233,6 +233,7 @@ def checked(folder, actions, gaps=(), model=MODEL):
     return step_checker_process.check(step_check.StepRequest(*paths, log.lines, gaps, {1: "node 1"}, {1: [1]}))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("actions", "gaps", "verdict", "words"),
     [

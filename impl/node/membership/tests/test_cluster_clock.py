@@ -28,6 +28,7 @@ def alarmed(cluster):
     return [node_id for node_id, node in cluster.nodes.items() if CLOCK_SKEW in node.raft.alarms]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("error_ms", [5 * YEAR_MS, 100 * YEAR_MS, -60_000, -50 * YEAR_MS])
 async def test_leader_whose_clock_jumps_keeps_the_true_time_and_reports_skew(error_ms, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:

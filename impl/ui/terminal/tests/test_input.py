@@ -23,6 +23,7 @@ def typed(*pieces):
     return controller
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("data", "text"),
     [

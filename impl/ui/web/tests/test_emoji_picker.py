@@ -15,6 +15,7 @@ def picker():
     return Engine("emoji_picker.js")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("query", "tone", "first"),
     [

@@ -48,6 +48,7 @@ LAST_READS_LACK_AN_APPEND = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("model", ["list-append", "multi-register"])
 @pytest.mark.parametrize("case", CASES)
 def test_a_history_violates_exactly_the_levels_that_imply_its_weakest(model, case) -> None:

@@ -56,6 +56,7 @@ def check(folder, records, kills=(), model=None):
 GAP = [store(1, 1), store(2, 1), store(2, 2), store(2, 3), store(1, 3)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("records", "kills", "verdict", "line"),
     [

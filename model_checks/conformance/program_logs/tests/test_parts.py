@@ -50,6 +50,7 @@ def lines(text):
     return [dict(zip(("action", "tx"), word.split(":"), strict=False)) for word in text.split()]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("log", "kills", "expected"),
     [

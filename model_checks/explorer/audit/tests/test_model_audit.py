@@ -145,6 +145,7 @@ MISTAKES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("words", "text"), MISTAKES, ids=range(len(MISTAKES)))
 def test_mistake_gives_unknown(words, text):
     result = check(text)
@@ -152,6 +153,7 @@ def test_mistake_gives_unknown(words, text):
     assert words in result.reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     [
@@ -371,6 +373,7 @@ def test_none_is_a_state(options):
     assert check(text, **options).verdict == "invalid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [*SEARCHES, {"search": "simulation"}])
 @pytest.mark.parametrize(
     "text",
@@ -409,6 +412,7 @@ def permute(c, order, s): return tuple(s[i] for i in order)
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", SEARCHES)
 @pytest.mark.parametrize(
     ("words", "text"),

@@ -21,6 +21,7 @@ def part_within(c, position, part): return None
 MISSING_LAST_STEP = "def enabled(i, count): return count < 12 + i"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", SEARCHES)
 @pytest.mark.parametrize(
     ("mistake", "evidence"),
@@ -39,6 +40,7 @@ def test_wrong_groups_are_never_valid(options, mistake, evidence):
     assert evidence in "\n".join(result.evidence)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", SEARCHES)
 def test_right_groups_are_valid(options):
     bounded = "def within(c, s): return max(s) > 9 and 'high' or None\n"
@@ -72,6 +74,7 @@ def test_wrong_groups_are_found_by_any_worker():
     assert "groups differ" in check(COUNTERS + MISSING_LAST_STEP, workers=2, fork_threshold=1).reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", SEARCHES)
 @pytest.mark.parametrize("rare", [(0, 0), (7, 5), (12, 12)])
 def test_every_state_is_compared(options, rare):

@@ -35,6 +35,7 @@ INVARIANTS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("invariant", INVARIANTS, ids=lambda each: type(each).__name__)
 @pytest.mark.parametrize(
     "options", [{}, {"grouped": False}, {"symmetry": True}, {"search": "depth-first"}], ids=lambda each: str(each)

@@ -154,6 +154,7 @@ def compare(seeds: range) -> Counter[str]:
     return counts
 
 
+@pytest.mark.long
 def test_verdicts_and_lassos_match_brute_force() -> None:
     counts = compare(range(500))
     assert len(counts) == 7
