@@ -51,6 +51,7 @@ help:
 	@echo "make nightly        tests at full size, fresh seeds, large models and mutation testing (MINUTES=30)"
 	@echo "make check          linters, types and import rules only"
 	@echo "make generate       update docs/reference and the records of commands, formats and responses"
+	@echo "PACKAGES=PATH limits a tier to some folders or files, and TEST_SIZE=full gives it all seeds and cases."
 	@echo "docs/internals/ci.md also describes setup, clean, simulate, soak, mutation and track-record."
 
 INSTALL_LOG := $(VENV)/install.log

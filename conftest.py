@@ -131,11 +131,11 @@ def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, ob
 
 def sample_of(cases: list[pytest.Function], texts: tuple[str, ...]) -> list[pytest.Function]:
     """Return the cases of one test whose ids contain one of the texts."""
-    ids = [case.callspec.id for case in cases]
+    ids = [case.name.partition("[")[2].removesuffix("]") for case in cases]
     for text in texts:
         if not any(text in case_id for case_id in ids):
             pytest.fail(f"{cases[0].originalname} has no case with {text!r} to keep in the gate", pytrace=False)
-    return [case for case in cases if any(text in case.callspec.id for text in texts)]
+    return [case for case, case_id in zip(cases, ids, strict=True) if any(text in case_id for text in texts)]
 
 
 @pytest.hookimpl(trylast=True)
@@ -149,6 +149,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collection_finish() -> None:
     gc.freeze()  # or each full collection would visit all tests and modules
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if terminalreporter.stats.get("deselected") and config.getoption("markexpr") == QUICK_TIER:
+        terminalreporter.line('Only quick tests were selected. For the long ones too, add -m "not external".')
 
 
 def _share(config: pytest.Config) -> tuple[int, int]:

@@ -62,6 +62,12 @@ async def test_the_tests_get_their_full_size(tmp_path):
     assert result.verdict is Verdict.VALID
 
 
+@pytest.mark.parametrize("package", nightly.PROPERTY_TESTS)
+def test_each_package_with_fresh_seeds_has_a_test_that_they_select(package):
+    sources = (path.read_text("utf-8") for path in (ROOT / package).rglob("test_*.py"))
+    assert any("\n@given(" in source or "\n@pytest.mark.hypothesis" in source for source in sources)
+
+
 def test_each_distinct_size_of_a_profile_runs_once():
     found = commands(1)["large models"]
     for name, profile in PROFILES.items():

@@ -15,6 +15,7 @@ import trio
 from telegraft.harness.chat.workloads.websocket_client import Socket
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import PUBLIC_NAME, Nodes, certify, nginx
+from telegraft.harness.tests.deployment.programs import program
 from telegraft.impl.client.errors import OutcomeUnknown
 from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.http.limits import BATCH_MAX_BYTES, LOGIN_LIMIT_PER_ADDRESS
@@ -149,6 +150,7 @@ def test_the_python_client_reports_an_unknown_outcome_after_a_502(tmp_path):
 
 @pytest.fixture
 def cluster(https, tmp_path):
+    program("nginx")  # skips the test before the nodes start
     with Nodes(tmp_path, https=https).run() as nodes, nginx(tmp_path, nodes.addresses, nodes.ca) as proxy:
         nodes.open_registration()
         yield nodes, proxy

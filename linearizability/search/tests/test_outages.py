@@ -181,6 +181,7 @@ def test_outages_agree_with_the_brute_force(model, proposals):
 
 
 @pytest.mark.long
+@pytest.mark.hypothesis
 def test_outages_agree_with_the_brute_force_for_any_seed(proposals):
     @settings(max_examples=sized(5, 100) if settings().derandomize else 100)
     @given(st.integers(0, 2**48))
