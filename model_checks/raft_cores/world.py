@@ -142,6 +142,8 @@ class World(Actions):
             ticks += 1
             if ticks > leader_ticks:
                 raise Violation("liveness_leader", f"no leader {leader_ticks} ticks after healing: {self.describe()}")
+            if ticks == leader_ticks // 2:
+                self._probe_stalled_links()
             self.tick_all(1, chance)
 
         self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
@@ -150,6 +152,12 @@ class World(Actions):
         self._withdraw_reads_of_non_members(leader)
         self._require_all_answered()
         return ticks
+
+    def _probe_stalled_links(self) -> None:
+        """Pass the large pings that a driver sends after a while. Until then, a leader that gave way does not stand."""
+        for node_id in self.members:
+            for peer in self.core(node_id).stalled_links:
+                self.contact(node_id, peer, is_large=True)
 
     def _require_progress(self, leader: NodeId, chance: random.Random) -> None:
         """Check that the leader serves a write and a read, and that all members then have the whole log."""

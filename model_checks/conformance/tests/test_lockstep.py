@@ -179,6 +179,19 @@ def test_a_learner_removed_with_a_voter_is_notified() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("kind", "nodes", "seed"),
+    [
+        pytest.param("membership", 2, 131, id="reads confirmed by a sync that ends joint consensus"),
+        pytest.param("leadership", 2, 100, id="reads confirmed by a response that ends joint consensus"),
+        pytest.param("snapshots", 2, 138, id="only a leader that gave way can win"),
+    ],
+)
+def test_rare_situations_refine_the_specification(kind: str, nodes: int, seed: int) -> None:
+    assert taken(kind, nodes, range(seed, seed + 1))["ClientRequest"] > 0
+
+
+@pytest.mark.long
 @sampled("1-faults", "4-membership")
 @pytest.mark.parametrize("kind", LOCKSTEP_CAMPAIGNS)
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 7])

@@ -197,7 +197,7 @@ class Leadership(Episodes):
             world.reconfigure(leader, [leader], voters)  # learners keep their promises too
         world.read(leader)
         world.settle([node for node in world.members if node != rival])
-        if rng.random() < 0.3:
+        if rng.random() < 0.3 and voters:
             self._reboot(rng.choice(voters))
         for request in (*requests, *pre_votes):
             world.repeat(request)
