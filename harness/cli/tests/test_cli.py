@@ -192,6 +192,7 @@ def test_a_mistake_in_the_options_of_a_run_is_named(line, message):
     assert (result.exit_code, message in result.output) == (2, True), result.output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("words", "function"),
     [

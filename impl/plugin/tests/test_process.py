@@ -80,6 +80,7 @@ def ask(machine, query):
     return json.loads(reply.value) if isinstance(reply, CustomReply) else reply
 
 
+@pytest.mark.long
 def test_the_example_puts_gets_compares_and_lists(machine):
     assert do(machine, {"put": "a/1", "value": {"n": [1, 2.5, None]}}) == TRUE
     assert do(machine, {"put": "b", "value": 1}) == TRUE
@@ -92,6 +93,7 @@ def test_the_example_puts_gets_compares_and_lists(machine):
     assert ask(machine, {"get": "b"}) is None
 
 
+@pytest.mark.long
 def test_a_repeated_transaction_gets_its_stored_response(machine):
     asked = {"compare": "a", "with": None, "set": 1}
     assert [do(machine, asked, txn_id="t"), do(machine, asked, txn_id="t")] == [TRUE, TRUE]
@@ -267,6 +269,7 @@ done
     assert ask(machine, 1) == {"value": "hello"}
 
 
+@pytest.mark.long
 def test_a_snapshot_has_the_rows_and_the_stored_responses(machine, open_machine, kv):
     do(machine, {"put": "a", "value": "\u2028"}, txn_id="t")
     blocks = []

@@ -64,6 +64,7 @@ def test_the_arguments_of_a_script_or_another_program_stay_as_they_are(command):
     assert with_nounset(command.split()) == command.split()
 
 
+@pytest.mark.long
 def test_actions_are_default_faults_that_a_replay_needs(tmp_path):
     file = file_with(tmp_path, '[action.a]\nrun = "true"\n[action.b]\nwhile_down = "true"')
     params = params_for(system(), str(file), "", [], chose_faults=False, adapter_faults=["all"])

@@ -196,6 +196,7 @@ async def test_star_selects_a_field_of_each_record(tmp_path, path, body, reply):
         await service.expect("read", http_response(200, json.dumps(body)), reply)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("model", "given", "is_paced"),
     [("eventual-set", {}, True), ("eventual-set", {"rate_per_client": DEFAULT_RATE}, False), ("set", {}, False)],

@@ -80,6 +80,7 @@ def test_shell_syntax_in_a_tier_is_refused(saved):
         load(saved(GOOD.replace('"true"', '"true > log"')))
 
 
+@pytest.mark.long
 def test_only_tiers_add_targets_and_a_rolling_restart(saved):
     def params(file, *targets):
         return params_for(system(adapter=file, targets=targets), file, "", [], adapter_faults=["all"])
