@@ -53,6 +53,19 @@ def test_only_the_full_size_has_the_cases_outside_the_sample(case, request):
     assert cases == sized(["a kept case"], ["a kept case", "another"])
 
 
+def test_sample_of_a_test_without_cases_fails_the_collection(plugin, request):
+    with pytest.raises(pytest.fail.Exception, match="no case with 'sample'"):
+        plugin.sample_of([request.node], ("sample",))
+
+
+@pytest.mark.parametrize(("tier", "hints"), [("not long and not external", 1), ("long", 0)])
+def test_only_the_quick_tier_says_how_to_select_the_long_tests(tier, hints, plugin):
+    lines = []
+    reporter = SimpleNamespace(stats={"deselected": ["a test"]}, line=lines.append)
+    plugin.pytest_terminal_summary(reporter, SimpleNamespace(getoption=lambda _: tier))
+    assert len(lines) == hints
+
+
 @pytest.mark.parametrize("case", ["renamed"])
 def test_sample_that_names_no_case_fails_the_collection(case, plugin, request):
     with pytest.raises(pytest.fail.Exception, match="no case with 'kept'"):

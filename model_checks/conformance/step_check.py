@@ -1,8 +1,9 @@
 """Derives the specification actions for one step of a core, and compares their results.
 
 The event and effects determine the action, so there is no search. A step is one action or none (a *stutter*), followed
-by spontaneous actions that its effects reveal: sending entries, starting a round, transferring leadership, stepping
-down. Delay, loss, duplication and reordering need no actions, because any message ever sent may arrive.
+by spontaneous actions that its effects reveal: sending entries, starting a round, serving reads, transferring
+leadership, stepping down. Delay, loss, duplication and reordering need no actions, because any message ever sent may
+arrive.
 
     core event                      action
     Tick at the election timeout    Timeout, or Abandon if the server may not campaign
@@ -256,6 +257,8 @@ class StepCheck:
         if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
         self.begin_rounds(self.after.round)
+        if self.after.role == state.LEADER and len(self.after.reads) < len(self.server.reads):
+            self.take("ServeReads")
 
     def send_chunk(self, chunk: events.SendChunk) -> None:
         """Check a chunk against the guards of ``SendSnapshot``. It may belong to an older snapshot than the newest."""

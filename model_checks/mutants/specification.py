@@ -355,7 +355,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "reads without asking a quorum",
         "reads",
         "linearizable reads",
-        wrap(commitment, "confirmed_round", lambda original, step: step.server.round),
+        wrap(reads, "quorum_index", lambda original, configuration, reached: max(reached)),
     ),
     mutant(
         "a lease as long as the election timeout",

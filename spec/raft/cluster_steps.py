@@ -244,6 +244,8 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
         yield Action("ReadRequest", i)
     if constants.has_rounds:
         yield Action("BeginRound", i)
+    if features.reads and features.membership:
+        yield Action("ServeReads", i)
     if features.leases:
         yield Action("LeaseRead", i)
 

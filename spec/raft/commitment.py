@@ -82,26 +82,12 @@ def configuration_committed(step: Step) -> None:
     if current.outgoing:
         append(step, final(current))
         advance_commit_index(step)
-        if step.constants.has_rounds:
-            serve_confirmed_reads(step)  # the new voters alone may have answered a later round
         return
     members = all_members(current)
     step.become(
         match_index=tuple(match if j in members else 0 for j, match in enumerate(step.server.match_index, 1)),
         acked=tuple(acked if j in members else 0 for j, acked in enumerate(step.server.acked, 1)),
     )
-
-
-def confirmed_round(step: Step) -> int:
-    """Return the latest round of heartbeats that a quorum has answered."""
-    return quorum_index(step.configuration, with_item(step.server.acked, step.id, step.server.round))
-
-
-def serve_confirmed_reads(step: Step) -> None:
-    server = step.server
-    confirmed = confirmed_round(step)
-    step.served.extend(read for read in server.reads if read.round <= confirmed)
-    step.become(reads=tuple(read for read in server.reads if read.round > confirmed))
 
 
 def recipients(step: Step) -> tuple[Id, ...]:

@@ -45,7 +45,7 @@ def _as_non_leader(constants: Constants, i: Id, server: Server, peer: Id) -> For
     yield Action("SendSnapshot", i, (peer,)), reason
     yield Action("Reconfigure", i, ((peer,), ())), reason
     yield Action("Transfer", i, (peer,)), reason
-    for name in ("ReadRequest", "BeginRound", "LeaseRead", "StepDown"):
+    for name in ("ReadRequest", "BeginRound", "ServeReads", "LeaseRead", "StepDown"):
         yield Action(name, i), reason
     if constants.features.leases and server.elapsed < constants.election_timeout:
         yield Action("Timeout", i), "a lease may still depend on this server"

@@ -5,9 +5,10 @@ is answered at this index once a quorum has answered the round. Rounds are numbe
 all earlier rounds. With leases servers have clocks, which a ``Tick`` advances.
 """
 
-from telegraft.spec.raft.commitment import confirmed_round, has_committed, serve_confirmed_reads
+from telegraft.spec.raft.commitment import has_committed
+from telegraft.spec.raft.rules import quorum_index
 from telegraft.spec.raft.state import LEADER, Read
-from telegraft.spec.raft.step_builder import Step, require
+from telegraft.spec.raft.step_builder import Step, require, with_item
 
 
 def read_request(step: Step) -> None:
@@ -37,10 +38,18 @@ def confirm_reads(step: Step) -> None:
     """Answer the reads whose heartbeat round a quorum has confirmed, and renew the lease from that round's start."""
     server = step.server
     constants = step.constants
-    confirmed = confirmed_round(step)
-    serve_confirmed_reads(step)
+    confirmed = quorum_index(step.configuration, with_item(server.acked, step.id, server.round))
+    step.served.extend(read for read in server.reads if read.round <= confirmed)
+    step.become(reads=tuple(read for read in server.reads if read.round > confirmed))
     if step.features.leases and confirmed == server.round and server.round_age >= 0:
         step.become(lease=max(server.lease, constants.lease - server.round_age), round_age=-1)
+
+
+def serve_reads(step: Step) -> None:
+    """Answer reads without a further response: after joint consensus, the new voters alone can confirm them."""
+    require(step.features.reads and step.features.membership, "no quorum changes under a read in this model")
+    require(step.server.role == LEADER, "only a leader holds reads")
+    confirm_reads(step)
 
 
 def lease_read(step: Step) -> None:

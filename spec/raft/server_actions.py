@@ -67,6 +67,7 @@ RULES: dict[str, Callable[..., None]] = {
     "Abandon": elections.abandon,
     "ReadRequest": reads.read_request,
     "BeginRound": reads.begin_round,
+    "ServeReads": reads.serve_reads,
     "LeaseRead": reads.lease_read,
     "Tick": reads.tick,
     "Fsync": durability.fsync,

@@ -55,6 +55,7 @@ def _actions_present(constants: Constants) -> dict[str, bool]:
         "StepDown": features.check_quorum or features.membership,
         "ReadRequest": features.reads,
         "BeginRound": constants.has_rounds,
+        "ServeReads": features.reads and features.membership,
         "LeaseRead": features.leases and constants.max_log > 0,
         "Restart": features.restarts,
         "Fsync": features.fsync,

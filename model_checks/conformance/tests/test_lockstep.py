@@ -31,8 +31,8 @@ from telegraft.spec.raft.state import Configuration
 CLOCKS = {"LeaseRead", "Tick"}
 """Actions of the model's clocks. A core's clock is compared with the obligations instead."""
 
-CRASH_BEFORE_REPORT = {"Store"}
-"""A crash just after a snapshot is stored is too rare in random runs, so it has its own test."""
+RARE = {"Store", "ServeReads"}
+"""These are too rare in random runs, so they have their own tests."""
 
 
 MORE = 10
@@ -63,9 +63,9 @@ def test_campaigns_refine_the_specification() -> None:
     for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3, 3, 3, 3), strict=True):
         found += taken(kind, nodes, [0])
     for seed in range(2, 2 + MORE):
-        if missing(found, CRASH_BEFORE_REPORT):
+        if missing(found, RARE):
             found += taken("membership", 3, [seed])
-    assert missing(found, CRASH_BEFORE_REPORT) == set()
+    assert missing(found, RARE) == set()
 
 
 def crashed_with_a_snapshot(own_entries=0):
@@ -179,16 +179,21 @@ def test_a_learner_removed_with_a_voter_is_notified() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("kind", "seed"), [("membership", 131), ("leadership", 100)], ids=["sync", "response"])
+def test_reads_may_be_served_when_joint_consensus_ends(kind: str, seed: int) -> None:
+    assert taken(kind, 2, [seed])["ServeReads"] > 0
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "nodes", "seed"),
     [
-        pytest.param("membership", 2, 131, id="reads confirmed by a sync that ends joint consensus"),
-        pytest.param("leadership", 2, 100, id="reads confirmed by a response that ends joint consensus"),
         pytest.param("snapshots", 2, 138, id="only a leader that gave way can win"),
+        pytest.param("leadership", 1, 108, id="a sole voter has a rival"),
     ],
 )
 def test_rare_situations_refine_the_specification(kind: str, nodes: int, seed: int) -> None:
-    assert taken(kind, nodes, range(seed, seed + 1))["ClientRequest"] > 0
+    assert taken(kind, nodes, [seed])["ClientRequest"] > 0
 
 
 @pytest.mark.long
@@ -223,7 +228,7 @@ def test_random_schedules_refine_the_specification() -> None:
     cluster = machine()
     run_machine(cluster, examples=sized(8, 600), steps=sized(40, 80))
     common = {"Timeout", "Receive", "Fsync", "AppendEntries", "ClientRequest", "Restart"}
-    assert sized(common, set(RULES) - CLOCKS - CRASH_BEFORE_REPORT) <= set(cluster.taken)
+    assert sized(common, set(RULES) - CLOCKS - RARE) <= set(cluster.taken)
 
 
 # --- injected bugs ---------------------------------------------------------------------------------------------------

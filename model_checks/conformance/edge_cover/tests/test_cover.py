@@ -63,7 +63,14 @@ def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
     losses = {"Forget", "Reincarnate", "Rebase"}  # these are faults, which lockstep covers
     in_other_models = {"Abandon", "Disregard", "StepDown", "Restart", "Transfer", "Reconfigure"}
     in_other_models |= {"ReadRequest", "BeginRound", "Compact", "SendSnapshot", "Install", "Acknowledge"}
-    assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store", *losses, *sized(in_other_models, set())}
+    assert set(never_taken(reports)) == {
+        "LeaseRead",
+        "Tick",
+        "Store",
+        "ServeReads",
+        *losses,
+        *sized(in_other_models, set()),
+    }
     whole = next(report for report in reports if report.model.name == "elections-of-3")
     assert whole.covered == whole.edges
     assert whole.reached_states == whole.states
