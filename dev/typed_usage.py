@@ -1,4 +1,4 @@
-"""Correct and misspelled uses of the public API. Only mypy reads this file, and it skips the folders of tests.
+"""Correct and misspelled uses of the public API and of ``Html``. Only mypy reads this file, and it skips tests.
 
 In strict mode, an ignore comment that is not needed is an error. So mypy fails if it no longer notices a mistake here.
 """
@@ -9,6 +9,8 @@ from typing import assert_type
 import linearizability
 import telegraft
 from linearizability import formats, models
+from linearizability.shared_output.html_document import document, section
+from linearizability.shared_output.markup import EMPTY, html
 from telegraft import Client, ClientOptions, Consistency, Message, Role, Scope, SyncClient, embedded, simulation
 
 
@@ -75,3 +77,13 @@ def checker_options() -> None:
     models.find("counter", replies="new_value")  # type: ignore[arg-type]
     formats.read("history.edn", "end")  # type: ignore[arg-type]
     linearizability.check(model, history.operations, engine="wing-gong")  # type: ignore[arg-type]
+
+
+def markup(text: str) -> None:
+    html(t"<p>{text}</p>", [EMPTY])
+
+    html(f"<p>{text}</p>")  # type: ignore[arg-type]
+    html([text])  # type: ignore[list-item]
+    section("id", "heading", text)  # type: ignore[arg-type]
+    document("title", "brand", text)  # type: ignore[arg-type]
+    html(EMPTY + text)  # type: ignore[operator]

@@ -3,23 +3,16 @@
 from collections.abc import Callable, Mapping, Sequence
 
 from linearizability.report import sections
-from linearizability.shared_output.formatting import count, duration, escaped, plural
-from linearizability.shared_output.html_document import (
-    Column,
-    asset,
-    document,
-    note,
-    section,
-    stylesheet,
-    table,
-)
+from linearizability.shared_output.formatting import count, duration, plural
+from linearizability.shared_output.html_document import Column, asset, document, note, section, stylesheet, table
+from linearizability.shared_output.markup import EMPTY, NEWLINE, Html, html
 from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
 from telegraft.harness.verdict.result import without_images
 
 FAILURES_SHOWN = 10
 """Per property; verdict.json lists more."""
 
-type SeedLink = Callable[[str, int], str]
+type SeedLink = Callable[[str, int], Html]
 """Returns a text as HTML, which links to the report of a seed if there is one."""
 
 
@@ -28,20 +21,20 @@ def render(
     kind: str,
     brand: str,
     time: tuple[str, float],
-    sections_html: str,
-    coverage_html: str = "",
+    own_sections: Html,
+    own_coverage: Html = EMPTY,
     *,
     warnings: Sequence[str] = (),
     more_facts: Sequence[tuple[str, str]] = (),
     more_style: str = "",
-    link: SeedLink = lambda text, seed: escaped(text),
+    link: SeedLink = lambda text, seed: html(t"{text}"),
 ) -> str:
-    """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
+    """Return the report as one HTML document. ``time`` is a label and seconds; ``own_sections`` follows the banner."""
     parts = [
         _banner(summary, time, warnings, more_facts),
-        sections_html,
+        own_sections,
         _failures(summary, link),
-        _coverage(summary, coverage_html),
+        _coverage(summary, own_coverage),
     ]
     faults = without_images(summary.faults_by_kind) if summary.has_crash_images else summary.faults_by_kind
     if faults or not summary.has_crash_images:
@@ -49,7 +42,7 @@ def render(
     return document(
         f"{summary.verdict} – {kind} – Telegraft",
         f"Telegraft, {brand}",
-        "\n".join(filter(None, parts)),
+        NEWLINE.join(filter(None, parts)),
         footer="Generated from the run’s verdict.json.",
         style=stylesheet("report.css") + more_style,
         script=asset("copy.js"),
@@ -58,7 +51,7 @@ def render(
 
 def _banner(
     summary: BaseSummary, time: tuple[str, float], warnings: Sequence[str], more_facts: Sequence[tuple[str, str]]
-) -> str:
+) -> Html:
     headline = {
         "valid": f"Valid: {plural(summary.passed, 'seed')} passed, despite {summary.describe_survived()}.",
         "invalid": f"Violation: {', '.join(summary.failures_by_property)}.",
@@ -74,37 +67,37 @@ def _banner(
         ("CPU time", duration(summary.cpu_s * 1e9)),
         *([("injected bug", summary.bug)] if summary.bug else []),
     ]
-    repeat = '<p class="more">Repeat the campaign:</p>' + sections.copyable("", "repeat", summary.replay)
+    repeat = html(t'<p class="more">Repeat the campaign:</p>') + sections.copyable("", "repeat", summary.replay)
     return sections.banner(summary.verdict, headline, [summary.statement()], facts, repeat, warnings)
 
 
-def _failures(summary: BaseSummary, link: SeedLink) -> str:
-    html = ""
+def _failures(summary: BaseSummary, link: SeedLink) -> Html:
+    body = EMPTY
     for name, total in summary.failures_by_property.items():
         shown = [failure for failure in summary.failures if failure.property == name][:FAILURES_SHOWN]
-        html += f"<h3>{escaped(name)}: {plural(total, 'seed')}</h3>"
+        body += html(t"<h3>{name}: {plural(total, 'seed')}</h3>")
         for failure in shown:
             seed = link(f"Seed {seed_name(failure.seed, failure.variant)}", failure.seed)
-            html += f'<p class="reason"><b>{seed}:</b> {escaped(failure.detail)}</p>'
-        html += f'<p class="note">Replay the first: <code>{escaped(shown[0].replay)}</code></p>'
-    return html and section("failures", "Failures by property", html)
+            body += html(t'<p class="reason"><b>{seed}:</b> {failure.detail}</p>')
+        body += html(t'<p class="note">Replay the first: <code>{shown[0].replay}</code></p>')
+    return section("failures", "Failures by property", body)
 
 
-def _coverage(summary: BaseSummary, more_html: str) -> str:
+def _coverage(summary: BaseSummary, more: Html) -> Html:
     missing = [event for event, times in summary.coverage.items() if not times]
-    html = ""
+    body = EMPTY
     if summary.coverage:
         heading = f"{len(summary.coverage) - len(missing)} of {len(summary.coverage)} required events occurred"
         state = " open" if missing and not summary.failures else ""  # a failure ends a campaign early
-        html = f"<details{state}><summary>{heading}</summary>{_counts('rarest first', summary.coverage)}</details>"
+        counts = _counts("rarest first", summary.coverage)
+        body = html(t"<details{state}><summary>{heading}</summary>{counts}</details>")
     if summary.other_events:
-        html += f"<details><summary>Other events</summary>{_counts('event', summary.other_events)}</details>"
-    html += more_html
-    return html and section("coverage", "Coverage", html)
+        body += html(t"<details><summary>Other events</summary>{_counts('event', summary.other_events)}</details>")
+    return section("coverage", "Coverage", body, more)
 
 
-def _counts(heading: str, counts: Mapping[str, int]) -> str:
-    """Return a table of counts in ascending order, or "" if there are none."""
+def _counts(heading: str, counts: Mapping[str, int]) -> Html:
+    """Return a table of counts in ascending order, or ``EMPTY`` if there are none."""
     ascending = sorted(counts.items(), key=lambda item: (item[1], item[0]))
     rows = [[name, count(times) if times else "✗ never"] for name, times in ascending]
-    return table([Column(heading, "words"), Column("count", "n nowrap")], rows) if rows else ""
+    return table([Column(heading, "words"), Column("count", "n nowrap")], rows) if rows else EMPTY

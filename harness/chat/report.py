@@ -15,6 +15,7 @@ from linearizability.report.log_length_plot import LogPlot, select_plots
 from linearizability.report.sections import copyable
 from linearizability.shared_output.formatting import count, plural, shortened, visible
 from linearizability.shared_output.html_document import Column, note, section, table
+from linearizability.shared_output.markup import EMPTY, Html, html
 from telegraft.harness.chat.node_report import NodeRecording
 from telegraft.harness.chat.oracle import chat_model
 from telegraft.harness.chat.oracle.commands import BY_NAME
@@ -104,20 +105,20 @@ class ChatRecording(NodeRecording):
     def core_notes(self) -> dict[int, str]:
         return _transactions(self.core)
 
-    def own_steps(self) -> str:
+    def own_steps(self) -> Html:
         """Begin with the advice for a violation that the replay of the chat's log found."""
         is_of_side_check = self.verdict.history_verdict in ("valid", "unknown")
         if is_of_side_check or not self.verdict.evidence:
             return super().own_steps()
-        return (
-            "<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the API "
-            f"or in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>{super().own_steps()}"
+        return html(
+            t"<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the "
+            t"API or in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>{super().own_steps()}"
         )
 
-    def own_sections(self) -> str:
+    def own_sections(self) -> Html:
         """Return the table of the checked responses to each command and query, if the verdict has them."""
         if not (counts := self.verdict.coverage):
-            return ""
+            return EMPTY
         columns = [Column("command or query"), *(Column(name, "n") for name in ("checked", "rejected", "in a fault"))]
         rows = [
             [name, count(row.checked), count(row.rejected), count(row.under_faults)] for name, row in counts.items()

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from linearizability.report.fault_intervals import Fault
-from linearizability.shared_output.formatting import escaped
 from linearizability.shared_output.html_document import note
+from linearizability.shared_output.markup import EMPTY, Html, html
 from telegraft.harness.report.recorded_run import RecordedRun
 
 MARGIN_SHARE = 0.1
@@ -18,10 +18,11 @@ class _Axis:
     start: int
     end: int
 
-    def bar(self, start: int, end: int, color: str, css_class: str = "") -> str:
+    def bar(self, start: int, end: int, color: str, css_class: str = "") -> Html:
         left, right = (100 * min(max((at - self.start) / (self.end - self.start), 0), 1) for at in (start, end))
         width = max(right - left, MIN_BAR_PERCENT)
-        return f'<rect class="{css_class}" x="{left:.2f}%" width="{width:.2f}%" height="100%" style="fill:{color}"/>'
+        place = t'x="{left:.2f}%" width="{width:.2f}%" height="100%"'
+        return html(t'<rect class="{css_class}" {place} style="fill:{color}"/>')
 
 
 class Event(NamedTuple):
@@ -31,11 +32,11 @@ class Event(NamedTuple):
     is_failure: bool = False
 
 
-def event_chart(run: RecordedRun, events: Sequence[Event], legend: str) -> str:
-    """Return "" if no event has a time."""
+def event_chart(run: RecordedRun, events: Sequence[Event], legend: str) -> Html:
+    """Return ``EMPTY`` if no event has a time."""
     spans = [event.span_ns for event in events if event.span_ns]
     if not spans:
-        return ""
+        return EMPTY
     faults = _faults_near(run, spans[0][0], spans[-1][1])
     start = min([spans[0][0], *(fault.start for fault in faults)])
     end = spans[-1][1]
@@ -43,7 +44,7 @@ def event_chart(run: RecordedRun, events: Sequence[Event], legend: str) -> str:
     axis = _Axis(start - margin, end + margin)
     instant = run.clock.instant
 
-    rows = shades = ""
+    rows = shades = EMPTY
     for fault in faults:
         until = fault.end_or(axis.end)
         color = run.family_colors[fault.family]
@@ -53,12 +54,12 @@ def event_chart(run: RecordedRun, events: Sequence[Event], legend: str) -> str:
 
     for label, span_ns, details, is_failure in events:
         remarks = list(details)
-        bar = ""
+        bar = EMPTY
         if span_ns:
             remarks.insert(0, instant(span_ns[1]))
             bar = axis.bar(*span_ns, "var(--arrow)" if is_failure else "var(--ok)")
         rows += _row("stopped" if is_failure else "step", f"✗ {label}" if is_failure else label, remarks, shades + bar)
-    return f'<div class="core-scroll"><ol class="step-chart">{rows}</ol></div>{note(legend)}'
+    return html(t'<div class="core-scroll"><ol class="step-chart">{rows}</ol></div>{note(legend)}')
 
 
 def _faults_near(run: RecordedRun, start: int, end: int) -> list[Fault]:
@@ -68,6 +69,6 @@ def _faults_near(run: RecordedRun, start: int, end: int) -> list[Fault]:
     return during or sorted(started, key=lambda fault: fault.end_or(end))[-1:]
 
 
-def _row(css_class: str, label: str, remarks: list[str], bars: str) -> str:
-    text = f"<p><b>{escaped(label)}</b><br>{escaped(' · '.join(remarks))}</p>"
-    return f'<li class="{css_class}">{text}<svg aria-hidden="true">{bars}</svg></li>'
+def _row(css_class: str, label: str, remarks: list[str], bars: Html) -> Html:
+    text = t"<p><b>{label}</b><br>{' · '.join(remarks)}</p>"
+    return html(t'<li class="{css_class}">{text}<svg aria-hidden="true">{bars}</svg></li>')

@@ -1,7 +1,7 @@
 """Renders the report section with the evidence for each violation that no other section shows."""
 
-from linearizability.shared_output.formatting import escaped
 from linearizability.shared_output.html_document import section, sentence
+from linearizability.shared_output.markup import Html, html
 from telegraft.harness.cluster.topology import short_name
 from telegraft.harness.report.recorded_run import RecordedRun
 from telegraft.harness.verdict.found_violations import proof_in
@@ -21,16 +21,16 @@ FILES = {"wrong-delivery": "listeners.jsonl", "authentication-bypass": "sessions
 """The file of a run that has all the observations of a check, by the anomaly that it finds."""
 
 
-def evidence_section(run: RecordedRun) -> str:
-    """Return "" if other sections show all violations."""
+def evidence_section(run: RecordedRun) -> Html:
+    """Return ``EMPTY`` if other sections show all violations."""
     violations = run.verdict.coded_violations if run.verdict.verdict == "invalid" else []
-    html = "".join(_entry(run, violation) for violation in violations if not _has_own_section(run, violation))
-    return html and section("evidence", "Evidence", html)
+    entries = (_entry(run, violation) for violation in violations if not _has_own_section(run, violation))
+    return section("evidence", "Evidence", entries)
 
 
-def code_list(lines: list[str]) -> str:
-    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in lines)
-    return items and f'<ol class="steps">{items}</ol>'
+def code_list(lines: list[str]) -> Html:
+    items = html(t"<li><code>{line}</code></li>" for line in lines)
+    return items and html(t'<ol class="steps">{items}</ol>')
 
 
 def _has_own_section(run: RecordedRun, violation: Violation) -> bool:
@@ -41,20 +41,19 @@ def _has_own_section(run: RecordedRun, violation: Violation) -> bool:
     return violation.anomaly in (FAILED_CHECK, DIGEST_MISMATCH, IMPOSSIBLE_STEP)
 
 
-def _entry(run: RecordedRun, violation: Violation) -> str:
-    html = f"<h3>{escaped(sentence(violation.title).removesuffix('.'))}</h3>"
+def _entry(run: RecordedRun, violation: Violation) -> Html:
+    body = html(t"<h3>{sentence(violation.title).removesuffix('.')}</h3>")
     if lines := _lines(run, violation):
-        html += code_list(list(map(run.with_names, lines)))
+        body += code_list(list(map(run.with_names, lines)))
     else:  # its sentence quotes all that was seen
-        html += f'<p class="reason">{escaped(sentence(run.with_names(violation.summary)))}</p>'
+        body += html(t'<p class="reason">{sentence(run.with_names(violation.summary))}</p>')
 
     file = FILES.get(violation.anomaly)
     if file is None and violation.node is not None:
         file = f"nodes/{short_name(violation.node, run.verdict.node_names)}.log"
     if file and (run.folder / file).is_file():
-        path = escaped(str(run.relocation.location / file))
-        html += f'<p class="note">The full record is in <code>{path}</code>.</p>'
-    return html
+        body += html(t'<p class="note">The full record is in <code>{run.relocation.location / file}</code>.</p>')
+    return body
 
 
 def _lines(run: RecordedRun, violation: Violation) -> list[str]:

@@ -7,6 +7,7 @@ from functools import cached_property
 from linearizability.history import History, Record
 from linearizability.report.fault_intervals import Fault
 from linearizability.shared_output.html_document import note
+from linearizability.shared_output.markup import Html
 from telegraft.harness.report.crash_findings import findings_of
 from telegraft.harness.report.recorded_run import RecordedRun, WallClock, read_history
 from telegraft.harness.saved_runs.saved_verdict import ReportError
@@ -46,7 +47,7 @@ class ImageHistory(RecordedRun):
         earlier = (replace(fault, end=fault.end_or(at)) for fault in super().faults)
         return (*earlier, crash)
 
-    def introduction(self) -> str:
+    def introduction(self) -> Html:
         """Return the HTML that says whose history the timeline shows."""
         at = self.clock.instant(self.ticks(self._crash.time))
         return note(

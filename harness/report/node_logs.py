@@ -11,8 +11,9 @@ from itertools import groupby
 from pathlib import Path
 
 from linearizability.history import Operation
-from linearizability.shared_output.formatting import NS_PER_S, count, escaped, plural, shortened
+from linearizability.shared_output.formatting import NS_PER_S, count, plural, shortened
 from linearizability.shared_output.html_document import note, section
+from linearizability.shared_output.markup import EMPTY, Html, html
 from telegraft.harness.cluster import log_timestamps
 from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
@@ -42,8 +43,8 @@ class Line:
     similar: int = 0
 
 
-def node_logs(run: RecordedRun) -> str:
-    """Render the "Node logs" section, or return "" if no operations prove a violation or nothing was logged then."""
+def node_logs(run: RecordedRun) -> Html:
+    """Render the "Node logs" section, if operations prove a violation and something was logged then."""
     try:
         logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
@@ -55,7 +56,7 @@ def node_logs(run: RecordedRun) -> str:
         path = run.folder / "nodes" / f"{short_name(node, names)}.log"
         lines_by_node[node] = [line for span in spans for line in read_lines(path, growth, span)]
     if not any(lines_by_node.values()):
-        return ""
+        return EMPTY
     kept = {node: select_lines(run, lines) for node, lines in lines_by_node.items()}
     hidden = sum(map(len, lines_by_node.values())) - sum(1 + line.similar for lines in kept.values() for line in lines)
     times = " and ".join(f"from {_seconds(max(begin, 0))} to {_seconds(end)}" for begin, end in spans)
@@ -154,30 +155,30 @@ def _times(op: Operation, run: RecordedRun) -> tuple[int, int]:
     return op.call, op.call if until is None else until
 
 
-def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]], names: Mapping[int, str]) -> str:
+def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]], names: Mapping[int, str]) -> Html:
     """Render one column of log lines per node, with events as full-width rows."""
-    labels = {node: escaped(node_label(node, names)) for node in kept}
-    heads = "".join(f'<th scope="col">{labels[node]}</th>' for node in kept)
+    labels = {node: node_label(node, names) for node in kept}
+    heads = html(t'<th scope="col">{labels[node]}</th>' for node in kept)
     # A line was written before it was seen, so it precedes an event with the same time.
     entries = [(line.at, False, node, line) for node, lines in kept.items() for line in lines]
     entries += [(at, True, 0, Line(at, 0, text)) for at, text in events]
-    rows = ""
+    rows = EMPTY
     for is_event, group in groupby(sorted(entries), key=lambda one: one[1]):
-        column: dict[int, str] = defaultdict(str)
+        column = defaultdict[int, Html](html)
         for _, _, node, line in group:
             column[node] += _paragraph(line)
         if is_event:
-            rows += f'<tr class="event"><td colspan="{len(kept)}">{column[0]}</td></tr>'
+            rows += html(t'<tr class="event"><td colspan="{len(kept)}">{column[0]}</td></tr>')
         else:
-            cells = "".join(f'<td data-name="{labels[node]}">{column[node]}</td>' for node in kept)
-            rows += f"<tr>{cells}</tr>"
-    table = f"<table><thead><tr>{heads}</tr></thead><tbody>{rows}</tbody></table>"
-    return f'<div class="scroll logs" tabindex="0">{table}</div>'
+            cells = html(t'<td data-name="{labels[node]}">{column[node]}</td>' for node in kept)
+            rows += html(t"<tr>{cells}</tr>")
+    table = t"<table><thead><tr>{heads}</tr></thead><tbody>{rows}</tbody></table>"
+    return html(t'<div class="scroll logs" tabindex="0">{table}</div>')
 
 
-def _paragraph(line: Line) -> str:
-    similar = f" <i>and {count(line.similar)} similar</i>" if line.similar else ""
-    return f"<p><b>{_seconds(line.at)}</b> {escaped(shortened(line.text, MAX_COLUMNS))}{similar}</p>"
+def _paragraph(line: Line) -> Html:
+    similar = (t" <i>and {count(line.similar)} similar</i>") if line.similar else EMPTY
+    return html(t"<p><b>{_seconds(line.at)}</b> {shortened(line.text, MAX_COLUMNS)}{similar}</p>")
 
 
 def _seconds(at: int) -> str:

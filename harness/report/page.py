@@ -15,8 +15,9 @@ from linearizability.report.contradiction import Row, contradiction_lines, label
 from linearizability.report.cycle import cycle_lines
 from linearizability.report.history_view import DISPLAY_OUTCOMES
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.shared_output.formatting import count, duration, escaped, plural
-from linearizability.shared_output.html_document import Column, Html, note, section, sentence, table, write_atomically
+from linearizability.shared_output.formatting import count, duration, plural
+from linearizability.shared_output.html_document import Column, note, section, sentence, table, write_atomically
+from linearizability.shared_output.markup import EMPTY, Html, html
 from linearizability.verdict import AnomalyExample
 from telegraft.harness.cluster.topology import short_name
 from telegraft.harness.params.shape import format_parts
@@ -48,8 +49,8 @@ from telegraft.harness.verdict.remarks import NO_COMMAND
 from telegraft.harness.verdict.result_keys import OperationCounts
 
 COUNTS_DIFFER = (
-    '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
-    "One of the files was modified or replaced.</p>"
+    t'<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
+    t"One of the files was modified or replaced.</p>"
 )
 
 
@@ -75,7 +76,7 @@ def render(run: RecordedRun) -> str:
     findings = [finding.moved(run.relocation) for finding in shown_findings(run.verdict, run.folder)]
     image = read_image(run)
     drawn = image or run
-    whose = image.introduction() if image else ""
+    whose = image.introduction() if image else EMPTY
     has_core = bool(drawn.core)
     main = [
         banner(run),
@@ -91,7 +92,7 @@ def render(run: RecordedRun) -> str:
         next_steps(run),
         section("timeline", "Timeline", whose + sections.timeline(drawn, logs, has_core)),
         section("operations", "Operations", operations(run)),
-        "" if _has_only_images(run) else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
+        EMPTY if _has_only_images(run) else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         configuration(run),
         unjudged_files(run),
         run.own_sections(),
@@ -141,7 +142,7 @@ def _operation_counts(run: RecordedRun) -> list[OperationCounts]:
     return list(map(OperationCounts.model_validate, counts.values()))
 
 
-def banner(run: RecordedRun) -> str:
+def banner(run: RecordedRun) -> Html:
     verdict = run.verdict
     totals = operation_totals(_operation_counts(run))
     facts = [("operations", count(totals["all"]))]
@@ -175,11 +176,11 @@ def banner(run: RecordedRun) -> str:
     if verdict.bug:
         facts.append(("injected bug", verdict.bug))
 
-    replay = sections.copyable("replay", "replay", run.relocation.command(verdict.replay)) if verdict.replay else ""
+    replay = sections.copyable("replay", "replay", run.relocation.command(verdict.replay)) if verdict.replay else EMPTY
     if verdict.adapter and verdict.adapter.go_on:
         go_on = run.relocation.command(verdict.adapter.go_on)
         next_run = sections.copyable("", "go-on", go_on)  # on a phone captions are hidden
-        replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
+        replay = sections.statement("Next, run with the default faults") + next_run + replay
     sentences = [run.with_names(text) for text in statements(run)]
     return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
 
@@ -204,21 +205,21 @@ def statements(run: RecordedRun) -> list[str]:
     return list(dict.fromkeys(filter(None, texts)))
 
 
-def contradictions(run: RecordedRun) -> str:
-    """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
+def contradictions(run: RecordedRun) -> Html:
+    """Render the section on the operations that prove the violation, or return ``EMPTY`` if the verdict names none."""
     if run.verdict.failed_control and run.verdict.contradiction and not run.core:
         return section("control", "The calls of the lone client", code_list(run.verdict.contradiction))
     if not run.core:
-        return ""
+        return EMPTY
     details = violation_headline.details(run.verdict)
     verdict = run.verdict
     return sections.contradiction(
-        run, contradiction_rows(run), run.with_names(details), "", verdict.cycle, verdict.cases, verdict.guarantee
+        run, contradiction_rows(run), run.with_names(details), EMPTY, verdict.cycle, verdict.cases, verdict.guarantee
     )
 
 
-def examples(run: RecordedRun) -> str:
-    """Render an example of each further class of anomaly, or return "" if the verdict has none."""
+def examples(run: RecordedRun) -> Html:
+    """Render an example of each further class of anomaly, or return ``EMPTY`` if the verdict has none."""
     drawn = []
     for found in run.verdict.examples:
         indices = set(found.core)
@@ -229,10 +230,10 @@ def examples(run: RecordedRun) -> str:
     return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies", run.verdict.guarantee)
 
 
-def unjudged_files(run: RecordedRun) -> str:
-    """Render the written files that a power loss could not roll back, or return "" if there are none."""
+def unjudged_files(run: RecordedRun) -> Html:
+    """Render the written files that a power loss could not roll back, or return ``EMPTY`` if there are none."""
     if not (files := run.verdict.unjudged_files):
-        return ""
+        return EMPTY
     columns = [Column("file", "words mono"), Column("node", "n"), Column("could hide a loss"), Column("why", "words")]
     names = run.verdict.node_names
     rows = [
@@ -282,15 +283,15 @@ def contradiction_as_text(run: RecordedRun) -> str:
     return "\n".join(lines) + "\n"
 
 
-def operations(run: RecordedRun) -> str:
+def operations(run: RecordedRun) -> Html:
     """Render operations by type and outcome with their latencies, and faults by family."""
-    warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
+    warning = COUNTS_DIFFER if differs_from_verdict(run) else EMPTY
     counts = sections.operations_table(run)
-    tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
-    rate = "".join(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
+    tables = html(t'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>')
+    rate = html(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
     busy = run.verdict.hint_sentences(NO_COMMAND, MachineBusy) if run.verdict.verdict != "unknown" else []
-    load = "".join(note(sentence(text)) for text in busy)  # in an unknown run, the banner has it
-    return warning + tables + rate + load + coverage(run)
+    load = html(note(sentence(text)) for text in busy)  # in an unknown run, the banner has it
+    return html(warning, tables, rate, load, coverage(run))
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:
@@ -302,44 +303,45 @@ def differs_from_verdict(run: RecordedRun) -> bool:
     return claimed.total() > 0 and +counted != +claimed
 
 
-def families(run: RecordedRun) -> str:
+def families(run: RecordedRun) -> Html:
     """Render an HTML table with the number of faults of each type and their total duration."""
     if _has_only_images(run):
-        return ""
+        return EMPTY
     counted = run.verdict.real_faults or run.verdict.faults
     present = {fault.family for fault in run.faults} | set(counted)
     if not present:
         return note("No fault was injected.")
-    rows = []
+    rows: list[list[str | Html]] = []
     for family in sorted(present):
         durations = [fault.end_or(run.end) - fault.start for fault in run.faults if fault.family == family]
-        name = Html(outcome_symbols.swatch(run.family_colors.get(family, "none")) + escaped(family))
+        name = html(t"{outcome_symbols.swatch(run.family_colors.get(family, 'none'))}{family}")
         started = with_outcomes(count(len(durations)), run.verdict.fault_outcomes.get(family, {}))
         rows.append([name, started, duration(sum(durations)) if durations else "–"])
     return table([Column("fault family", "nowrap"), Column("count", "n"), Column("total duration", "n")], rows)
 
 
-def fault_notes(run: RecordedRun) -> str:
-    """Render what individual faults did, or why they were missed; "" if there are no such notes."""
-    notes = "".join(map(sections.statement, run.verdict.fault_notes))
-    return f'<h3>Fault notes</h3><div class="reason">{notes}</div>' if notes else ""
+def fault_notes(run: RecordedRun) -> Html:
+    """Render what individual faults did, or why they were missed; ``EMPTY`` if there are no such notes."""
+    notes = html(map(sections.statement, run.verdict.fault_notes))
+    return html(t'<h3>Fault notes</h3><div class="reason">{notes}</div>') if notes else EMPTY
 
 
-def coverage(run: RecordedRun) -> str:
+def coverage(run: RecordedRun) -> Html:
     """Render a table of the events that a valid run must observe, with counts; collapsed if every minimum is met."""
     if not (required := run.verdict.sanity):
-        return ""
+        return EMPTY
     unmet = sum(not row.ok for row in required)
     columns = [Column("event"), Column("required", "n"), Column("observed", "n"), Column("")]
     rows = [[row.name, f"{row.required:,}", f"{row.observed:,}", "✓" if row.ok else "✗ too few"] for row in required]
-    summary = f"<summary>Coverage requirements: {f'{unmet} not met' if unmet else 'all met'}</summary>"
-    return f'<details class="coverage"{" open" if unmet else ""}>{summary}{table(columns, rows)}</details>'
+    summary = t"<summary>Coverage requirements: {f'{unmet} not met' if unmet else 'all met'}</summary>"
+    return html(t'<details class="coverage"{" open" if unmet else ""}>{summary}{table(columns, rows)}</details>')
 
 
-def params(values: Mapping[str, Any]) -> str:
+def params(values: Mapping[str, Any]) -> Html:
     """Render the run's parameters as an HTML section that is initially collapsed."""
     if not values:
-        return ""
+        return EMPTY
     rows = [[key, as_text(value)] for key, value in values.items()]
-    html = table([Column("parameter"), Column("value", "words mono")], rows)
-    return f'<section id="parameters"><details><summary>Parameters (params.json)</summary>{html}</details></section>'
+    body = table([Column("parameter"), Column("value", "words mono")], rows)
+    summary = t"<summary>Parameters (params.json)</summary>"
+    return html(t'<section id="parameters"><details>{summary}{body}</details></section>')

@@ -21,6 +21,7 @@ from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.shared_output.formatting import shortened, visible
+from linearizability.shared_output.markup import EMPTY, Html
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.saved_runs.saved_verdict import ReportError, read_stored_params, read_verdict
@@ -142,13 +143,13 @@ class RecordedRun(HistoryView):
         """Return remarks to show beside the operations that prove the violation, by operation index."""
         return {}
 
-    def own_steps(self) -> str:
+    def own_steps(self) -> Html:
         """Return further items for the list of next steps after a violation, as HTML."""
-        return ""
+        return EMPTY
 
-    def own_sections(self) -> str:
+    def own_sections(self) -> Html:
         """Return further sections, as HTML."""
-        return ""
+        return EMPTY
 
     def log_lengths(self) -> list[LogPlot]:
         """Return the plots of log length over time (such as messages per chat) for the report; by default none."""

@@ -6,8 +6,7 @@
     model, history = models.find("log"), formats.read("history.jsonl")
     write_report(Path("report.html"), model, history, check(model, history.operations + history.failed))
 
-``html_document``, ``line_plot`` and ``formatting`` are also used to build the project's other HTML pages. Every
-check imports ``headline``, so this file imports the other modules only on use.
+Every check imports ``headline``, so this file imports the other modules only on use.
 """
 
 from collections.abc import Sequence

@@ -12,11 +12,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import repeat
 from math import ceil, floor, log10
+from string.templatelib import Template
 from typing import NamedTuple
 
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip, StripRow, strip_rows
-from linearizability.shared_output.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
+from linearizability.shared_output.formatting import NANOSECONDS, Clock, columns, shortened, visible, wrapped
+from linearizability.shared_output.markup import EMPTY, Html, html
 from linearizability.values import head, tail
 
 MAX_ROWS = 12
@@ -137,14 +139,14 @@ class Contradiction:
     def _until(self, row: Row) -> str:
         return f" to {self.format_end(row)}" if row.has_call else ""
 
-    def svg(self, strips: Sequence[Strip] = (), id_prefix: str = "") -> str:
+    def svg(self, strips: Sequence[Strip] = (), id_prefix: str = "") -> Html:
         """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders.
 
         Each drawing on a page needs its own ``id_prefix``.
         """
         return _Drawing(self, strip_rows(strips, self.until - self.start), id_prefix).svg()
 
-    def html_list(self, strips: Sequence[Strip] = ()) -> str:
+    def html_list(self, strips: Sequence[Strip] = ()) -> Html:
         """Render the operations for narrow screens: text above each bar, and sentences instead of arrows."""
         items = []
         for position, row in enumerate(self.rows):
@@ -154,34 +156,33 @@ class Contradiction:
                 if step.after == position
             ]
             until = f"; {OPEN_ENDED}" if row.end is None else self._until(row)
-            bar = self._narrow_bars([(row.call, row.end)], 'class="bar open"' if row.end is None else 'class="bar"')
+            bar = self._narrow_bars([(row.call, row.end)], t'class="bar open"' if row.end is None else t'class="bar"')
             times = bar + _paragraphs("time", self.instant(row.call) + until)
-            items.append(
-                f'<li class="{row.outcome.value}">'
-                + _paragraphs("label", row.heading)
-                + _paragraphs("request", _abridged(row, row.request))
-                + _paragraphs("response", row.response and f"→ {row.response}", row.note)
-                + _paragraphs("gap", *gaps)
-                + (_paragraphs("time", BEFORE_ALL) if row.is_initial else times)
-                + "</li>"
-            )
+            parts = [
+                _paragraphs("label", row.heading),
+                _paragraphs("request", _abridged(row, row.request)),
+                _paragraphs("response", row.response and f"→ {row.response}", row.note),
+                _paragraphs("gap", *gaps),
+                _paragraphs("time", BEFORE_ALL) if row.is_initial else times,
+            ]
+            items.append(t'<li class="{row.outcome}">{parts}</li>')
         if self.overlap_note:
-            items.append(f"<li>{_paragraphs('gap', self.overlap_note)}</li>")
+            items.append(t"<li>{_paragraphs('gap', self.overlap_note)}</li>")
         for strip in strip_rows(strips, self.until - self.start):
             label = _paragraphs("time", shortened(strip.label, LABEL_LINES * LABEL_COLUMNS))
-            bars = self._narrow_bars(strip.intervals, f'style="fill:{strip.color}"')
-            items.append(f'<li class="strip">{label}{bars}</li>')
-        return f'<ul class="core-list">{"".join(items)}</ul>'
+            bars = self._narrow_bars(strip.intervals, t'style="fill:{strip.color}"')
+            items.append(t'<li class="strip">{label}{bars}</li>')
+        return html(t'<ul class="core-list">{items}</ul>')
 
-    def _narrow_bars(self, intervals: Sequence[tuple[int, int | None]], attributes: str) -> str:
+    def _narrow_bars(self, intervals: Sequence[tuple[int, int | None]], attributes: Template) -> Html:
         span = self.until - self.start
-        bars = ""
+        bars = EMPTY
         for start, end in intervals:
             left = max(start - self.start, 0) * 100 / span
             right = 100.0 if end is None else min(end - self.start, span) * 100 / span
             width = max(right - left, MIN_BAR_PERCENT)
-            bars += f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" {attributes}/>'
-        return f'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bars}</svg>'
+            bars += html(t'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" {attributes}/>')
+        return html(t'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bars}</svg>')
 
     def text_lines(self) -> list[str]:
         """Render the bars, the operations and their order for a terminal.
@@ -237,8 +238,8 @@ def _abridged(row: Row, text: str) -> str:
     return f"{head(text, half)} … {tail(text, half)}"
 
 
-def _paragraphs(css_class: str, *texts: str) -> str:
-    return "".join(f'<p class="{css_class}">{escaped(text)}</p>' for text in texts if text)
+def _paragraphs(css_class: str, *texts: str) -> Html:
+    return html(t'<p class="{css_class}">{text}</p>' for text in texts if text)
 
 
 # --- SVG ------------------------------------------------------------------------------------------------------------
@@ -302,7 +303,7 @@ class _Drawing:
         self.until = source.until
         wider = max(source.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR_WIDTH
         self.margins = MARGIN_LEFT + wider, MARGIN_RIGHT + wider
-        self.parts: list[str] = []
+        self.parts: list[Template] = []
 
     def x(self, at: int) -> float:
         left, right = self.margins
@@ -311,12 +312,12 @@ class _Drawing:
         return PLOT_LEFT + left + inside * min(max(share, 0.0), 1.0)
 
     def text(self, x: float, y: float, text: str, kind: str, anchor: str = "start") -> None:
-        self.parts.append(f'<text x="{x:.1f}" y="{y:.1f}" class="{kind}" text-anchor="{anchor}">{escaped(text)}</text>')
+        self.parts.append(t'<text x="{x:.1f}" y="{y:.1f}" class="{kind}" text-anchor="{anchor}">{text}</text>')
 
     def line(self, x0: float, y0: float, x1: float, y1: float, css_class: str) -> None:
-        self.parts.append(f'<line x1="{x0:.1f}" y1="{y0:.1f}" x2="{x1:.1f}" y2="{y1:.1f}" class="{css_class}"/>')
+        self.parts.append(t'<line x1="{x0:.1f}" y1="{y0:.1f}" x2="{x1:.1f}" y2="{y1:.1f}" class="{css_class}"/>')
 
-    def svg(self) -> str:
+    def svg(self) -> Html:
         top = 8 + STRIP_HEIGHT * len(self.strips)
         labels = [self.label(row) for row in self.rows]
         heights = [max(4, len(label)) * LINE_HEIGHT + 26 for label in labels]
@@ -334,13 +335,13 @@ class _Drawing:
         self.arrows(middles)  # beneath the bars and the times: an arrow may have to pass them
         for i, row in enumerate(self.rows):
             self.row(row, middles[i], labels[i])
-        return (
-            f'<svg class="core" viewBox="0 0 {WIDTH} {height:.0f}" role="img" aria-label="{escaped(described)}">'
-            f'<defs><marker id="{self.id_prefix}head" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" '
-            'markerHeight="7" orient="auto-start-reverse"><path d="M0 0.5 L10 5 L0 9.5 z" class="head"/></marker>'
-            f'<pattern id="{self.id_prefix}hatch" width="7" height="7" patternUnits="userSpaceOnUse" '
-            'patternTransform="rotate(45)">'
-            '<line x1="0" y1="0" x2="0" y2="7" class="hatch"/></pattern></defs>' + "".join(self.parts) + "</svg>"
+        return html(
+            t'<svg class="core" viewBox="0 0 {WIDTH} {height:.0f}" role="img" aria-label="{described}">'
+            t'<defs><marker id="{self.id_prefix}head" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" '
+            t'markerHeight="7" orient="auto-start-reverse"><path d="M0 0.5 L10 5 L0 9.5 z" class="head"/></marker>'
+            t'<pattern id="{self.id_prefix}hatch" width="7" height="7" patternUnits="userSpaceOnUse" '
+            t'patternTransform="rotate(45)">'
+            t'<line x1="0" y1="0" x2="0" y2="7" class="hatch"/></pattern></defs>{self.parts}</svg>'
         )
 
     def label(self, row: Row) -> list[tuple[str, str]]:
@@ -354,11 +355,11 @@ class _Drawing:
     def row(self, row: Row, middle: float, label: list[tuple[str, str]]) -> None:
         tip = f"{row.title}: {row.request}" + (f" → {row.response}" if row.response else "")
         element_id = f"{self.id_prefix}core-{row.index}"
-        self.parts.append(f'<g class="operation {row.outcome}" id="{element_id}"><title>{escaped(tip)}</title>')
+        self.parts.append(t'<g class="operation {row.outcome}" id="{element_id}"><title>{tip}</title>')
         for number, (text, css_class) in enumerate(label):
             self.text(0, middle + (number - len(label) / 2) * LINE_HEIGHT + 13, text, css_class)
         self.bar(row, middle)
-        self.parts.append("</g>")
+        self.parts.append(t"</g>")
 
     def bar(self, row: Row, middle: float) -> None:
         if row.is_initial:
@@ -372,8 +373,8 @@ class _Drawing:
             x1 = WIDTH - 22
             slope = BAR_HEIGHT // 2 + 2
             self.parts.append(
-                f'<path d="M{x1} {y:.1f} H{x0:.1f} V{y + BAR_HEIGHT:.1f} H{x1}" class="bar open"/>'
-                f'<path d="M{x1} {y - 2:.1f} l14 {slope} l-14 {slope}" class="bar open"/>'
+                t'<path d="M{x1} {y:.1f} H{x0:.1f} V{y + BAR_HEIGHT:.1f} H{x1}" class="bar open"/>'
+                t'<path d="M{x1} {y - 2:.1f} l14 {slope} l-14 {slope}" class="bar open"/>'
             )
             if row.timeout_at is not None:
                 self.line(self.x(row.timeout_at), y, self.x(row.timeout_at), y + BAR_HEIGHT, "mark")
@@ -381,10 +382,10 @@ class _Drawing:
             return
 
         width = max(self.x(row.end) - x0, MIN_BAR_WIDTH)
-        rect = f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2"'
-        self.parts.append(f'{rect} class="bar"/>')
+        rect = t'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2"'
+        self.parts.append(t'{rect} class="bar"/>')
         if row.outcome is DisplayOutcome.FAIL:
-            self.parts.append(f'{rect} fill="url(#{self.id_prefix}hatch)"/>')
+            self.parts.append(t'{rect} fill="url(#{self.id_prefix}hatch)"/>')
         if row.has_call:
             self.text(x0 + width + 7, middle + 4, self.source.format_end(row), "time")
 
@@ -394,7 +395,7 @@ class _Drawing:
             x = WIDTH - 10
             first = middles[0] - BAR_HEIGHT / 2
             last = middles[-1] + BAR_HEIGHT / 2
-            self.parts.append(f'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
+            self.parts.append(t'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
             self.text(x, last + LINE_HEIGHT, self.source.overlap_note, "gap", "end")  # below the last end time
 
         leaving = dict.fromkeys(range(len(self.rows)), 0)
@@ -408,8 +409,8 @@ class _Drawing:
             bend = y0 + 22 + ARROW_SPACING * leaving[arrow.before]
             leaving[arrow.before] += 1
             self.parts.append(
-                f'<path d="M{x0:.1f} {y0:.1f} V{bend:.1f} H{x1:.1f} V{y1 - 1:.1f}" '
-                f'class="arrow" marker-end="url(#{self.id_prefix}head)"/>'
+                t'<path d="M{x0:.1f} {y0:.1f} V{bend:.1f} H{x1:.1f} V{y1 - 1:.1f}" '
+                t'class="arrow" marker-end="url(#{self.id_prefix}head)"/>'
             )
             if len(order) > MAX_LABELED_ARROWS:
                 continue
@@ -425,12 +426,12 @@ class _Drawing:
                 self.text(min(x0, x1) - 8, bend + 12, text, "gap", "end")
 
     def strip(self, y: float, strip: StripRow) -> None:
-        self.parts.append(f'<g style="fill:{strip.color}"><title>{escaped(strip.label)}</title>')
+        self.parts.append(t'<g style="fill:{strip.color}"><title>{strip.label}</title>')
         for start, end in strip.intervals:
             x0, x1 = self.band(start, end)
-            size = f'width="{max(x1 - x0, MIN_BAR_WIDTH):.1f}" height="{STRIP_HEIGHT - 4}"'
-            self.parts.append(f'<rect x="{x0:.1f}" y="{y + 3}" {size} rx="2"/>')
-        self.parts.append("</g>")
+            size = t'width="{max(x1 - x0, MIN_BAR_WIDTH):.1f}" height="{STRIP_HEIGHT - 4}"'
+            self.parts.append(t'<rect x="{x0:.1f}" y="{y + 3}" {size} rx="2"/>')
+        self.parts.append(t"</g>")
         self.text(PLOT_LEFT - 10, y + 14, shortened(strip.label, LABEL_COLUMNS), "strip-name", "end")
 
     def shades(self, top: float, bottom: float) -> None:
@@ -440,8 +441,8 @@ class _Drawing:
             for start, end in strip.intervals:
                 x0, x1 = self.band(start, end)
                 self.parts.append(
-                    f'<rect x="{x0:.1f}" y="{top}" width="{max(x1 - x0, 1):.1f}" height="{bottom - top:.1f}" '
-                    f'class="shade" style="fill:{strip.color}"/>'
+                    t'<rect x="{x0:.1f}" y="{top}" width="{max(x1 - x0, 1):.1f}" height="{bottom - top:.1f}" '
+                    t'class="shade" style="fill:{strip.color}"/>'
                 )
 
     def band(self, start: int, end: int) -> tuple[float, float]:

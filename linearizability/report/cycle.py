@@ -6,8 +6,9 @@ The transactions form a column, and the last edge leads back to the top, so the 
 from collections.abc import Sequence
 
 from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL, transaction_name
-from linearizability.shared_output.formatting import escaped, plural, visible
+from linearizability.shared_output.formatting import plural, visible
 from linearizability.shared_output.html_document import note
+from linearizability.shared_output.markup import EMPTY, Html, html
 from linearizability.verdict import Case, Dependency
 
 MAX_EDGES = 40
@@ -65,26 +66,24 @@ def _lines(cycle: Sequence[Dependency], prefix: str) -> list[str]:
     return [*lines[:-1], "+----+"] if lines else []
 
 
-def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarantee: str = "") -> str:
-    """Return the drawing of the ``cases``, or else of the cycle, with a legend; "" if it is empty."""
+def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarantee: str = "") -> Html:
+    """Return the drawing of the ``cases``, or else of the cycle, with a legend."""
     if not cycle:
-        return ""
+        return EMPTY
     prefix = name_prefix(guarantee)
     first = cycle[0].source
     meaning = "stands for the initial value" if first < 0 else f"is operation #{first}"
     legend = note(LEGEND if prefix == CALL_PREFIX else f"{LEGEND} {transaction_name(prefix, first)} {meaning}.")
     if not cases:
         return _html(cycle, prefix) + legend
-    drawn = [
-        f"<p><b>{escaped(_heading(at, case))}</b></p>{_html(case.cycle, prefix)}" for at, case in enumerate(cases, 1)
-    ]
-    html = f"<p>{ABOUT_CASES}</p>{''.join(drawn[:MAX_CASES])}"
+    drawn = [t"<p><b>{_heading(at, case)}</b></p>{_html(case.cycle, prefix)}" for at, case in enumerate(cases, 1)]
+    body = html(t"<p>{ABOUT_CASES}</p>{drawn[:MAX_CASES]}")
     if rest := drawn[MAX_CASES:]:
-        html += f"<details><summary>{plural(len(rest), 'more case')}</summary>{''.join(rest)}</details>"
-    return html + legend
+        body += html(t"<details><summary>{plural(len(rest), 'more case')}</summary>{rest}</details>")
+    return body + legend
 
 
-def _html(cycle: Sequence[Dependency], prefix: str) -> str:
+def _html(cycle: Sequence[Dependency], prefix: str) -> Html:
     """Return a cycle as a list with one row for each edge: a piece of the drawing, and its sentence beside it."""
     edges = _shown(cycle)
     items = []
@@ -93,16 +92,13 @@ def _html(cycle: Sequence[Dependency], prefix: str) -> str:
         is_first = position == 0
         is_last = position == len(edges) - 1
         # Rows grow with their sentences, so the vertical lines end at percentages of the height.
-        shapes = (
-            f'<line x1="6" y1="{15 if is_first else 0}" x2="6" y2="100%"/><line x1="68" y1="29" x2="68" y2="100%"/>'
-        )
-        if is_first:
-            shapes += '<path d="M5 15 H20"/><path class="head" d="M18 10 l10 5 l-10 5 z"/>'
-        foot = '<path d="M5 -1 H69"/>' if is_last else '<path class="head" d="M63 -10 l5 10 l5 -10 z"/>'
+        back = t'<line x1="6" y1="{15 if is_first else 0}" x2="6" y2="100%"/>'
+        entry = t'<path d="M5 15 H20"/><path class="head" d="M18 10 l10 5 l-10 5 z"/>' if is_first else EMPTY
+        foot = t'<path d="M5 -1 H69"/>' if is_last else t'<path class="head" d="M63 -10 l5 10 l5 -10 z"/>'
         items.append(
-            f'<li><svg role="img" aria-label="{source} precedes {transaction_name(prefix, edge.target)}">{shapes}'
-            f'<svg y="100%">{foot}</svg><rect x="28" y="1" width="80" height="28" rx="6"/>'
-            f'<text x="68" y="20">{source}</text></svg>'
-            f"<p><b>{escaped(edge.kind)}</b> {escaped(edge.sentence)}</p></li>"
+            t'<li><svg role="img" aria-label="{source} precedes {transaction_name(prefix, edge.target)}">'
+            t'{back}<line x1="68" y1="29" x2="68" y2="100%"/>{entry}<svg y="100%">{foot}</svg>'
+            t'<rect x="28" y="1" width="80" height="28" rx="6"/><text x="68" y="20">{source}</text></svg>'
+            t"<p><b>{edge.kind}</b> {edge.sentence}</p></li>"
         )
-    return f'<ol class="cycle">{"".join(items)}</ol>' if cycle else ""
+    return html(t'<ol class="cycle">{items}</ol>') if cycle else EMPTY

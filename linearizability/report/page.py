@@ -32,9 +32,9 @@ from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
 from linearizability.root_causes.failed_writes import MAX_NAMED_WRITES
 from linearizability.search.state_table import distinct
-from linearizability.shared_output import html_document
-from linearizability.shared_output.formatting import count, escaped, plural
-from linearizability.shared_output.html_document import Column, Html, note, section, table
+from linearizability.shared_output.formatting import count, plural
+from linearizability.shared_output.html_document import Column, note, section, sentence, table
+from linearizability.shared_output.markup import EMPTY, Html, block, html
 from linearizability.values import describe_request, is_initial, shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
 
@@ -57,7 +57,7 @@ INITIAL_VALUE = "initial value"
 
 REPRODUCTION_FILE = "contradiction.jsonl"
 
-NO_REPRODUCTION = note("No short history was found that shows this violation. To reproduce it, check the full history.")
+NO_REPRODUCTION = "No short history was found that shows this violation. To reproduce it, check the full history."
 
 
 def render(
@@ -84,7 +84,7 @@ def render(
         section("timeline", "Timeline", sections.timeline(view, logs, has_core, has_suspect=bool(result.suspect))),
         partitions(model, result, parts),
         section("operations", "Operations", sections.operations_table(view)),
-        section("faults", "Faults", sections.faults_table(view)) if view.faults else "",
+        section("faults", "Faults", sections.faults_table(view)) if view.faults else EMPTY,
         section("reading", "Legend", sections.legend(view, logs, has_core)),
     ]
     name = view.name
@@ -93,7 +93,7 @@ def render(
         data["mark"] = "suspect"
     page_title = f"{result.verdict} – {name} – {result.model}"
     brand = ((result.guarantee or "linearizability").capitalize(), f"{name} as {result.model}")
-    footer = f"Generated from {escaped(name)} and its verdict."
+    footer = f"Generated from {name} and its verdict."
     return sections.page(page_title, brand, f"format {history.format}", main, footer, data)
 
 
@@ -184,7 +184,7 @@ def headline(result: Result, anomaly: str, where: str = "") -> str:
 
 def banner(
     view: HistoryView, result: Result, violations: Mapping[str, int], notes: Sequence[str] = (), where: str = ""
-) -> str:
+) -> Html:
     history = view.history
     facts = [("operations", count(len(view.operations)))]
     for outcome in (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING):
@@ -212,15 +212,15 @@ def banner(
     if view.origin:
         sentences.append(f"times on this page are relative to the first record, at {view.origin:,} ns")
     heading = headline(result, next(iter(violations), ""), where)
-    return sections.banner(str(result.verdict), heading, [*sentences, *notes], facts, "", result.warnings)
+    return sections.banner(str(result.verdict), heading, [*sentences, *notes], facts, EMPTY, result.warnings)
 
 
-def contradiction(model: Model[Any], view: HistoryView, result: Result, command: CheckCommand) -> str:
-    """Return the sections that show the contradicting operations and how to reproduce them; "" if there are none."""
+def contradiction(model: Model[Any], view: HistoryView, result: Result, command: CheckCommand) -> Html:
+    """Return the sections that show the contradicting operations and how to reproduce them, if there are any."""
     if not result.core:
-        return ""
+        return EMPTY
     rows = rows_of(model, result, view.origin)
-    rest = ""
+    rest = EMPTY
     if not result.core_is_minimal and not result.core_is_of_state:
         rest += note("This set of operations may not be minimal.")
     if where := _where(model, result):
@@ -228,9 +228,9 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     if len(rows) > MAX_ROWS:
         rest += note(f"Showing the first {MAX_ROWS} of {plural(len(rows), 'operation')}.")
     if result.clock_error is not None:
-        rest += (
-            f"<p>A clock error of ± {view.clock.duration(result.clock_error)} would explain this violation. "
-            "If the recording hosts’ clocks are more accurate, the system is at fault.</p>"
+        rest += html(
+            t"<p>A clock error of ± {view.clock.duration(result.clock_error)} would explain this violation. "
+            t"If the recording hosts’ clocks are more accurate, the system is at fault.</p>"
         )
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
@@ -239,12 +239,12 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read
-    return drawn + (_reproduction(model, minimal, result, command) if minimal is not None else NO_REPRODUCTION)
+    return drawn + (_reproduction(model, minimal, result, command) if minimal is not None else note(NO_REPRODUCTION))
 
 
 def examples(
     model: Model[Any], view: HistoryView, result: Result, violations: Mapping[str, int], parts: Parts | None = None
-) -> str:
+) -> Html:
     """Return the section with an example of each class of anomaly that the contradiction does not show."""
     found = distinct_examples(result)
     if not result.guarantee:
@@ -254,13 +254,13 @@ def examples(
     return sections.examples(view, drawn, heading, result.guarantee)
 
 
-def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: CheckCommand) -> str:
+def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: CheckCommand) -> Html:
     size = plural(minimal.operations, "operation")
     text = f"A history of {size} with this contradiction."
     if minimal.anomaly is result.anomaly is None and not minimal.is_same:
         text = (
             f"A history of {size} from this contradiction. Without the earlier operations it fails for a different "
-            f"reason: {html_document.sentence(minimal.reason)} To see the reason above, check the full history."
+            f"reason: {sentence(minimal.reason)} To see the reason above, check the full history."
         )
     others = minimal.operations - len(result.core)
     if others > 0:
@@ -276,31 +276,31 @@ def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, comm
     return section(
         "reproduction",
         "Reproduction",
-        f'<p class="note">{escaped(text)} Save the history as {REPRODUCTION_FILE}:</p>'
-        f'<div class="copyable"><pre id="history">{html_document.block(minimal.lines.rstrip())}\n</pre>'
-        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}",
+        t'<p class="note">{text} Save the history as {REPRODUCTION_FILE}:</p>'
+        t'<div class="copyable"><pre id="history">{block(minimal.lines.rstrip())}\n</pre>'
+        t"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}",
     )
 
 
-def partitions(model: Model[Any], result: Result, parts: Parts | None) -> str:
+def partitions(model: Model[Any], result: Result, parts: Parts | None) -> Html:
     """Return the section with the verdict of each partition; empty if there is only one."""
     if parts is None:
-        return ""
+        return EMPTY
     worst = {Verdict.INVALID: 0, Verdict.UNKNOWN: 1, Verdict.VALID: 2}
     ordered = sorted(result.partitions, key=lambda part: (worst[part.verdict], -part.operations))
     columns = [Column("partition", "words"), Column("verdict"), Column("operations", "n")]
     columns += [Column("returns linearized", "n"), Column("decided by"), Column("configurations", "n")]
     rows = [_partition_row(model, part, parts.get(part.label, ())) for part in ordered[:MAX_PARTITION_ROWS]]
     more = len(ordered) - MAX_PARTITION_ROWS
-    return section("partitions", "Partitions", table(columns, rows) + (note(f"and {more:,} more") if more > 0 else ""))
+    return section("partitions", "Partitions", table(columns, rows), note(f"and {more:,} more") if more > 0 else EMPTY)
 
 
-def _partition_row(model: Model[Any], part: PartitionResult, operations: Sequence[Operation]) -> list[str]:
+def _partition_row(model: Model[Any], part: PartitionResult, operations: Sequence[Operation]) -> list[str | Html]:
     initial = sum(map(is_initial, operations))
     was_checked = part.verdict is not Verdict.UNKNOWN or part.configurations > 0
     return [
         _partition_name(model, part.label),
-        Html(f'<span class="verdict {part.verdict}">{part.verdict}</span>'),
+        (html(t'<span class="verdict {part.verdict}">{part.verdict}</span>')),
         count(part.operations - initial),
         f"{count(max(part.explained - initial, 0))} of {count(part.events - initial)}" if part.events else "–",
         part.method if was_checked else "not decided",
@@ -308,49 +308,49 @@ def _partition_row(model: Model[Any], part: PartitionResult, operations: Sequenc
     ]
 
 
-def valid_prefix(model: Model[Any], result: Result) -> str:
+def valid_prefix(model: Model[Any], result: Result) -> Html:
     """Return a collapsed HTML table of a legal operation order, with its states, up to the first impossible reply."""
     offending = result.offending
     order = result.explained_order
     if offending is None or not order:
-        return ""
+        return EMPTY
 
-    html = _steps(model, order, offending, "impossible here")
-    if not html:
-        return ""
+    body = _steps(model, order, offending, "impossible here")
+    if not body:
+        return EMPTY
     if offending.index not in {op.index for op in result.core}:
-        html += note(
+        body += note(
             f"#{offending.index} is the first reply that cannot be linearized; the contradiction above is simpler."
         )
-    return (
-        f"<details><summary>Step by step: a valid order up to #{offending.index} "
-        f"({plural(sum(not is_initial(op) for op in order), 'operation')})</summary>{html}</details>"
+    return html(
+        t"<details><summary>Step by step: a valid order up to #{offending.index} "
+        t"({plural(sum(not is_initial(op) for op in order), 'operation')})</summary>{body}</details>"
     )
 
 
-def suspect(model: Model[Any], result: Result) -> str:
-    """Return the section that shows where the search was stuck when it gave up; "" if it was not."""
+def suspect(model: Model[Any], result: Result) -> Html:
+    """Return the section that shows where the search was stuck when it gave up; ``EMPTY`` if it was not."""
     if result.suspect is None:
-        return ""
+        return EMPTY
     text = (
         f"This order got furthest, and does not explain the reply to #{result.suspect.index}. "
         "The search has not tried every order, so that reply is not proven wrong."
     )
-    steps = _steps(model, result.explained_order, result.suspect, Html("<b>suspect: stuck here</b>"))
+    steps = _steps(model, result.explained_order, result.suspect, (html(t"<b>suspect: stuck here</b>")))
     return section("suspect", "Suspect", note(text) + steps)
 
 
-def _steps(model: Model[Any], order: Sequence[Operation], last: Operation, remark: str) -> str:
-    """Return the tables of an order with its states, followed by ``last`` with ``remark``; "" if it has no states."""
+def _steps(model: Model[Any], order: Sequence[Operation], last: Operation, remark: str | Html) -> Html:
+    """Return the tables of an order with its states, followed by ``last`` with ``remark``, if it has states."""
 
-    def row(op: Operation, state: str) -> list[str]:
+    def row(op: Operation, state: str | Html) -> list[str | Html]:
         return [_heading(op), display_text(model.describe_operation(op)), state]
 
     copying = CopyingModel(model)
     try:
         steps = list(_replay(model, copying, order))
     except Exhausted:  # the order has an operation that is no single step, such as a drain
-        return ""
+        return EMPTY
 
     rows = [
         row(op, "; ".join(format_state(copying, state) for state in states[:MAX_STATES]) or "one of many")
@@ -358,13 +358,14 @@ def _steps(model: Model[Any], order: Sequence[Operation], last: Operation, remar
     ]
     columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("resulting state", "words")]
 
-    html = ""
+    body = EMPTY
     if len(rows) > EXPANDED_STEPS:
         omitted = len(order) - len(rows)
-        html = f"<details><summary>{plural(len(rows) - EXPANDED_STEPS, 'earlier step')}</summary>"
-        html += note(f"{count(omitted)} earlier steps are omitted.") if omitted else ""
-        html += table(columns, rows[:-EXPANDED_STEPS], "steps-taken") + "</details>"
-    return html + table(columns, [*rows[-EXPANDED_STEPS:], row(last, remark)], "steps-taken")
+        more = note(f"{count(omitted)} earlier steps are omitted.") if omitted else EMPTY
+        earlier = table(columns, rows[:-EXPANDED_STEPS], "steps-taken")
+        summary = plural(len(rows) - EXPANDED_STEPS, "earlier step")
+        body = html(t"<details><summary>{summary}</summary>{more}{earlier}</details>")
+    return body + table(columns, [*rows[-EXPANDED_STEPS:], row(last, remark)], "steps-taken")
 
 
 def _replay(

@@ -1,19 +1,14 @@
-"""Formats text, numbers and times for reports, and escapes untrusted text.
+"""Formats text, numbers and times for reports, and makes untrusted text visible.
 
 Text in a history comes from clients and may contain anything. ``visible`` escapes every character that could hide,
-reorder or break text; ``escaped`` also makes it safe in HTML and SVG; ``script_json`` is safe in a ``<script>``
-element. Widths are in columns, not characters: East Asian wide characters and emoji take two.
+reorder or break text. Widths are in columns, not characters: East Asian wide characters and emoji take two.
 """
 
-import html
-import json
-import re
 import unicodedata
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import accumulate, takewhile
 from math import floor, log10
-from typing import Any
 
 from linearizability.history import History
 from linearizability.values import head
@@ -23,12 +18,6 @@ HIDDEN_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 
 JOINER = "\u200d"
 """Zero-width joiner: a format character that emoji are built with; it reorders nothing."""
-
-QUOTED = r"""(?<![\w\\])'(?:\\.|[^'\\])*+'|(?<!\\)"(?:\\.|[^"\\])*+"|“[^“”]*”"""
-"""An escaped quote opens no value. Otherwise, each one in a truncated string would begin a scan to the end."""
-
-QUOTED_OR_CODE = rf"{QUOTED}|(?<![\w`])`(?P<code>[^`]+)`(?![\w`])"
-QUOTE_ENTITIES = str.maketrans({'"': "&quot;", "'": "&#x27;"})
 
 
 def visible(text: str) -> str:
@@ -41,26 +30,6 @@ def visible(text: str) -> str:
         else char.encode("unicode_escape").decode()
         for char in text
     )
-
-
-def escaped(text: str) -> str:
-    """Escape text for HTML or SVG content and for quoted attributes."""
-    return html.escape(visible(text), quote=True)
-
-
-def prose(text: str) -> str:
-    """Escape sentences for HTML, and format `code`. A quoted value is a user's text, and keeps its backticks."""
-    return re.sub(QUOTED_OR_CODE, _formatted, html.escape(visible(text), quote=False)).translate(QUOTE_ENTITIES)
-
-
-def _formatted(match: re.Match[str]) -> str:
-    return f"<code>{match['code']}</code>" if match["code"] else match[0]
-
-
-def script_json(value: Any) -> str:
-    """Encode compact ASCII JSON without ``<``, ``>`` or ``&``, for use in a script element."""
-    text = json.dumps(value, ensure_ascii=True, separators=(",", ":"), allow_nan=False)
-    return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
 @lru_cache(maxsize=1 << 16)

@@ -6,14 +6,17 @@ access, so even an escaping bug could do no harm. The bytes do not depend on the
 
 import base64
 import hashlib
+import json
 import os
+import string
 from collections.abc import Iterable, Sequence
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
-from typing import Any, NamedTuple
+from string.templatelib import Template
+from typing import NamedTuple
 
-from linearizability.shared_output.formatting import escaped, prose, script_json
+from linearizability.shared_output.markup import EMPTY, NEWLINE, Html, Markup, html, prose
 
 _PACKAGE = __name__.rpartition(".")[0]
 
@@ -22,6 +25,12 @@ _PACKAGE = __name__.rpartition(".")[0]
 def asset(name: str, package: str | None = None) -> str:
     """Return a file from the ``assets`` folder of ``package``, by default this package."""
     return (files(package or _PACKAGE) / "assets" / name).read_text(encoding="utf-8")
+
+
+def filled(name: str, package: str | None, /, **values: object) -> Html:
+    """Return the HTML asset ``name``, with a value in place of each ``$key``, escaped as by ``html``."""
+    sources = {key: html(t"{value}").source for key, value in values.items()}
+    return Html(string.Template(asset(name, package)).substitute(sources))
 
 
 def stylesheet(name: str, package: str | None = None) -> str:
@@ -39,61 +48,61 @@ def policy(script: str) -> str:
 def document(
     title: str,
     brand: str | tuple[str, str],
-    main: str,
+    main: Html,
     *,
     name: str = "",
-    footer: str = "",
+    footer: str | Html = "",
     style: str = "",
     script: str = "",
-    data: Any = None,
-    links: str = "",
+    data: object = None,
+    links: Html = EMPTY,
 ) -> str:
-    """Return a complete HTML document. ``main``, ``footer`` and ``links`` are HTML; other text is escaped.
+    """Return a complete HTML document.
 
     The header shows ``brand``, bold up to its first comma, and ``name``. If the bold part is a user's text, give the
     two parts as a pair. A saved page embeds ``style``, ``script`` and the script's JSON input ``data``. A served page
     has ``links`` to them instead, and its server sends the policy.
     """
     bold, rest = brand.partition(", ")[::2] if isinstance(brand, str) else brand
-    embedded = f'<meta http-equiv="Content-Security-Policy" content="{policy(script)}">\n<style>\n{style}</style>'
-    lines = [
-        '<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">',
-        '<meta name="viewport" content="width=device-width, initial-scale=1">',
-        '<meta name="color-scheme" content="light dark">',
-        f"<title>{escaped(title)}</title>",
-        links or embedded,
-        f'</head>\n<body>\n<header class="page-head"><p class="brand">{escaped(bold)} <span>{escaped(rest)}</span></p>',
-        name and f'<p class="run-name">{escaped(name)}</p>',
-        f"</header>\n<main>\n{main}\n</main>",
-        footer and f"<footer><p>{footer} This file is self-contained.</p></footer>",
-        "" if data is None else f'<script type="application/json" id="run-data">{script_json(data)}</script>',
-        script and f"<script>{script}</script>",
-        "</body>\n</html>\n",
+    # A policy has no double quotes, and browsers decode no entities in a style or a script.
+    meta = t'<meta http-equiv="Content-Security-Policy" content="{Html(policy(script))}">'
+    lines: list[Html | Template | None] = [
+        t'<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">',
+        t'<meta name="viewport" content="width=device-width, initial-scale=1">',
+        t'<meta name="color-scheme" content="light dark">',
+        t"<title>{title}</title>",
+        links or t"{meta}\n<style>\n{Html(style)}</style>",
+        t'</head>\n<body>\n<header class="page-head"><p class="brand">{bold} <span>{rest}</span></p>',
+        t'<p class="run-name">{name}</p>' if name else None,
+        t"</header>\n<main>\n{main}\n</main>",
+        t"<footer><p>{footer} This file is self-contained.</p></footer>" if footer else None,
+        None if data is None else t'<script type="application/json" id="run-data">{script_json(data)}</script>',
+        t"<script>{Html(script)}</script>" if script else None,
+        t"</body>\n</html>\n",
     ]
-    return "\n".join(filter(None, lines))
+    return NEWLINE.join(filter(None, lines)).source
 
 
-def section(element_id: str, heading: str, html: str) -> str:
-    return f'<section id="{element_id}"><h2>{escaped(heading)}</h2>{html}</section>'
+def script_json(value: object) -> Html:
+    """Encode compact ASCII JSON without ``<``, ``>`` or ``&``, for use in a script element."""
+    text = json.dumps(value, ensure_ascii=True, separators=(",", ":"), allow_nan=False)
+    return Html(text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026"))
 
 
-def note(text: str) -> str:
-    return f'<p class="note">{prose(text)}</p>'
+def section(element_id: str, heading: str, *content: Markup) -> Html:
+    """Return a section with its heading, or nothing if there is no content."""
+    body = html(*content)
+    return body and html(t'<section id="{element_id}"><h2>{heading}</h2>{body}</section>')
 
 
-def block(text: str) -> str:
-    """Escape multi-line text, keeping its line breaks."""
-    return "\n".join(escaped(line) for line in text.split("\n"))
+def note(text: str) -> Html:
+    return html(t'<p class="note">{prose(text)}</p>')
 
 
 def sentence(text: str) -> str:
     """Capitalize ``text`` and add a period unless it already ends a sentence."""
     text = text.strip()
     return text and text[0].upper() + text[1:] + ("" if text.endswith((".", "!", "?", "…")) else ".")
-
-
-class Html(str):
-    """Markup that ``table`` inserts without escaping."""
 
 
 class Column(NamedTuple):
@@ -103,18 +112,17 @@ class Column(NamedTuple):
     css_class: str = ""
 
 
-def table(columns: Sequence[Column], rows: Iterable[Sequence[str]], css_class: str = "") -> str:
+def table(columns: Sequence[Column], rows: Iterable[Sequence[str | Html]], css_class: str = "") -> Html:
     """Return a table that scrolls horizontally. The first cell of each row is its header."""
-    head = "".join(f'<th class="{column.css_class}" scope="col">{escaped(column.heading)}</th>' for column in columns)
-    body = ""
-    for row in rows:
-        first, *others = (cell if isinstance(cell, Html) else escaped(cell) for cell in row)
-        cells = (
-            f'<td class="{column.css_class}">{cell}</td>' for column, cell in zip(columns[1:], others, strict=True)
-        )
-        body += f'<tr><th scope="row" class="{columns[0].css_class}">{first}</th>{"".join(cells)}</tr>'
-    head = f"<thead><tr>{head}</tr></thead>"
-    return f'<div class="scroll"><table class="{css_class}">{head}<tbody>{body}</tbody></table></div>'
+    heads = (t'<th class="{column.css_class}" scope="col">{column.heading}</th>' for column in columns)
+    body = []
+    for first, *others in rows:
+        cells = [
+            t'<td class="{column.css_class}">{cell}</td>' for column, cell in zip(columns[1:], others, strict=True)
+        ]
+        body.append(t'<tr><th scope="row" class="{columns[0].css_class}">{first}</th>{cells}</tr>')
+    head = t"<thead><tr>{heads}</tr></thead>"
+    return html(t'<div class="scroll"><table class="{css_class}">{head}<tbody>{body}</tbody></table></div>')
 
 
 def write_atomically(target: Path, text: str) -> None:

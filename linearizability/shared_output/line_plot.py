@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.markup import Html, html
 from linearizability.shared_output.palette import kind_colors
 
 # Margins around the plot area.
@@ -57,28 +57,28 @@ def log_axis(values: Sequence[float], unit: str = "", multiples: Sequence[int] =
     return Axis([(tick, f"{tick:,.10g}") for tick in ticks], math.log10, unit)
 
 
-def figure(title: str, lines: Sequence[Line], x_axis: Axis, y_axis: Axis) -> str:
+def figure(title: str, lines: Sequence[Line], x_axis: Axis, y_axis: Axis) -> Html:
     """Return an HTML figure as wide as a phone, in the page's colors, with a legend below."""
     colors = kind_colors(len(lines))
-    legend = "".join(
-        f'<li><svg viewBox="0 0 12 12" class="dot" style="fill:{colors[number]}">{_marker(number, 6, 6)}</svg>'
-        f"{escaped(line.name)}</li>"
+    legend = html(
+        t'<li><svg viewBox="0 0 12 12" class="dot" style="fill:{colors[number]}">{_marker(number, 6, 6)}</svg>'
+        t"{line.name}</li>"
         for number, line in enumerate(lines)
     )
-    return (
-        f'<figure><figcaption>{escaped(title)}</figcaption><svg viewBox="0 0 420 260" role="img" '
-        f'aria-label="{escaped(title)}">{_plot(lines, x_axis, y_axis, colors, 408, 260)}</svg>'
-        f'<ul class="names">{legend}</ul></figure>'
+    return html(
+        t'<figure><figcaption>{title}</figcaption><svg viewBox="0 0 420 260" role="img" '
+        t'aria-label="{title}">{_plot(lines, x_axis, y_axis, colors, 408, 260)}</svg>'
+        t'<ul class="names">{legend}</ul></figure>'
     )
 
 
 def svg_file(title: str, lines: Sequence[Line], x_axis: Axis, y_axis: Axis) -> str:
     """Return a standalone SVG document with a white background and each line's name at its end."""
-    return (
-        '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 360" role="img" font-family="sans-serif" '
-        f'font-size="13"><title>{escaped(title)}</title><rect width="720" height="360" fill="#ffffff"/>\n'
-        f"{_plot(lines, x_axis, y_axis, FILE_COLORS, 540, 360, with_names=True)}\n</svg>\n"
-    )
+    return html(
+        t'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 360" role="img" font-family="sans-serif" '
+        t'font-size="13"><title>{title}</title><rect width="720" height="360" fill="#ffffff"/>\n'
+        t"{_plot(lines, x_axis, y_axis, FILE_COLORS, 540, 360, with_names=True)}\n</svg>\n"
+    ).source
 
 
 def _plot(
@@ -90,40 +90,39 @@ def _plot(
     height: int,
     *,
     with_names: bool = False,
-) -> str:
+) -> Html:
     bottom = height - BOTTOM
     parts = [_text(LEFT, 14, y_axis.unit), _text((LEFT + right) / 2, height - 5, x_axis.unit, "middle")]
 
     for value, label in y_axis.ticks:
         y = y_axis.at(value, bottom, TOP)
-        parts += [f'<path class="grid" stroke="#ddd" d="M{LEFT} {y}H{right}"/>', _text(LEFT - 6, y + 4, label, "end")]
+        parts.append(html(t'<path class="grid" stroke="#ddd" d="M{LEFT} {y}H{right}"/>'))
+        parts.append(_text(LEFT - 6, y + 4, label, "end"))
     for value, label in x_axis.ticks:
         x = x_axis.at(value, LEFT, right)
-        parts.append(f'<path class="grid" stroke="#ddd" d="M{x} {TOP}V{bottom}"/>')
+        parts.append(html(t'<path class="grid" stroke="#ddd" d="M{x} {TOP}V{bottom}"/>'))
         parts.append(_text(x, bottom + 18, label, "end" if x == right and not with_names else "middle"))
 
     for number, line in enumerate(lines):
         points = [(x_axis.at(x, LEFT, right), y_axis.at(y, bottom, TOP)) for x, y in line.points]
         color = colors[number % len(colors)]
         path = " ".join(f"{x},{y}" for x, y in points)
-        parts.append(
-            f'<g style="fill:{color}"><polyline points="{path}" style="fill:none;stroke:{color};stroke-width:2"/>'
-        )
-        parts += [_marker(number, x, y) for x, y in points]
-        parts += [_text(x + 10, y + 4, line.name) for x, y in points[-1:] if with_names]
-        parts.append("</g>")
-    return "".join(parts)
+        stroke = t'<polyline points="{path}" style="fill:none;stroke:{color};stroke-width:2"/>'
+        markers = [_marker(number, x, y) for x, y in points]
+        name = [_text(x + 10, y + 4, line.name) for x, y in points[-1:] if with_names]
+        parts.append(html(t'<g style="fill:{color}">{stroke}{markers}{name}</g>'))
+    return html(parts)
 
 
-def _text(x: float, y: float, text: str, anchor: str = "start") -> str:
-    return f'<text x="{x:g}" y="{y:g}" text-anchor="{anchor}">{escaped(text)}</text>'
+def _text(x: float, y: float, text: str, anchor: str = "start") -> Html:
+    return html(t'<text x="{x:g}" y="{y:g}" text-anchor="{anchor}">{text}</text>')
 
 
-def _marker(number: int, x: float, y: float) -> str:
+def _marker(number: int, x: float, y: float) -> Html:
     shapes = (
-        f'<circle cx="{x:g}" cy="{y:g}" r="3.2"/>',
-        f'<rect x="{x - 3:g}" y="{y - 3:g}" width="6" height="6"/>',
-        f'<path d="M{x:g} {y - 4:g}l4 7h-8z"/>',
-        f'<path d="M{x:g} {y - 4:g}l4 4l-4 4l-4 -4z"/>',
+        t'<circle cx="{x:g}" cy="{y:g}" r="3.2"/>',
+        t'<rect x="{x - 3:g}" y="{y - 3:g}" width="6" height="6"/>',
+        t'<path d="M{x:g} {y - 4:g}l4 7h-8z"/>',
+        t'<path d="M{x:g} {y - 4:g}l4 4l-4 4l-4 -4z"/>',
     )
-    return shapes[number % len(shapes)]
+    return html(shapes[number % len(shapes)])

@@ -1,18 +1,15 @@
 """Renders a trace as an HTML page. The state browser reuses its fragments for steps, states and properties.
 
-The page is complete without JavaScript; the script only adds stepping by keys and buttons. All text that comes from a
-specification is escaped.
+The page is complete without JavaScript; the script only adds stepping by keys and buttons.
 """
 
 import json
 import shlex
 from collections.abc import Iterable, Sequence
-from string import Template
 from typing import Any
 
-from linearizability.shared_output import html_document
-from linearizability.shared_output.formatting import escaped, prose
-from linearizability.shared_output.html_document import block, document, sentence
+from linearizability.shared_output.html_document import asset, document, filled, sentence, stylesheet
+from linearizability.shared_output.markup import EMPTY, Html, Markup, block, html, prose
 from linearizability.verdict import Verdict
 from telegraft.model_checks.counterexamples import sequence_diagram
 from telegraft.model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
@@ -39,32 +36,30 @@ ABOUT_LOGS = (
 _BANNER_CLASSES = {Verdict.VALID: "holds", Verdict.INVALID: "violated", Verdict.UNKNOWN: "undecided"}
 
 
-def asset(name: str) -> str:
-    return html_document.asset(name, __package__)
-
-
 def style() -> str:
     """Return the stylesheet, which the state browser also uses."""
-    return html_document.stylesheet("trace.css", __package__) + sequence_diagram.style()
+    return stylesheet("trace.css", __package__) + sequence_diagram.style()
 
 
 def script() -> str:
-    return asset("trace.js") + html_document.asset("copy.js")
+    return asset("trace.js", __package__) + asset("copy.js")
 
 
 def render(trace: Trace, path_file: str) -> str:
     """Return the HTML page of a trace, with its ``path_file`` and the command that replays it."""
-    details = f"<details><summary>The path as a file</summary><pre>{block(path_file)}</pre></details>"
+    details = html(t"<details><summary>The path as a file</summary><pre>{block(path_file)}</pre></details>")
     return _page(trace, replay_command(path_file), details)
 
 
 def render_without_path(trace: Trace, arguments: Sequence[str]) -> str:
     """Return the page of a trace that no path file can replay. ``telegraft model`` finds it with these arguments."""
-    return _page(trace, shlex.join(["telegraft", "model", *arguments]), "")
+    return _page(trace, shlex.join(["telegraft", "model", *arguments]), EMPTY)
 
 
-def _page(trace: Trace, command: str, file_html: str) -> str:
-    main = Template(asset("trace.html")).substitute(
+def _page(trace: Trace, command: str, file: Html) -> str:
+    main = filled(
+        "trace.html",
+        __package__,
         banner=banner(trace),
         constants=constants(trace),
         diagram=draw(trace),
@@ -74,7 +69,7 @@ def _page(trace: Trace, command: str, file_html: str) -> str:
         statuses=status_table(trace.statuses),
         text=block(as_text(trace)),
         command=block(command),
-        file=file_html,
+        file=file,
     )
     title = f"{opening(trace)[0]} – {trace.name} – Telegraft"
     brand = f"Telegraft, a behavior of {trace.name}"
@@ -96,14 +91,14 @@ def replay_command(path_file: str) -> str:
     return f"{command} <<'END'\n{json.dumps(record)}\nEND\n"
 
 
-def banner(trace: Trace) -> str:
+def banner(trace: Trace) -> Html:
     """Return the HTML banner at the top of a trace page, which says which properties, if any, the trace violates."""
     first, *others = opening(trace)
-    more = "".join(f"<p>{prose(sentence(line))}</p>" for line in others)
+    more = html(t"<p>{prose(sentence(line))}</p>" for line in others)
     verdict = Verdict.INVALID if trace.violated else Verdict.VALID
     if trace.conclusion is not None:
         verdict = trace.conclusion.verdict
-    return f'<div class="banner {_BANNER_CLASSES[verdict]}"><h1>{prose(first)}</h1>{more}</div>'
+    return html(t'<div class="banner {_BANNER_CLASSES[verdict]}"><h1>{prose(first)}</h1>{more}</div>')
 
 
 def opening_step(trace: Trace) -> int:
@@ -116,93 +111,88 @@ def opening_step(trace: Trace) -> int:
     return len(trace.steps) if isinstance(first.checked, Eventually) or first.since is None else first.since
 
 
-def constants(trace: Trace) -> str:
+def constants(trace: Trace) -> Html:
     fields = non_default_fields(trace.constants)
     if fields is None:
-        return ""
-    pairs = "".join(
-        f"<div><dt>{escaped(name)}</dt><dd>{escaped(brief_text(value))}</dd></div>" for name, value in fields.items()
-    )
-    return f'<dl class="constants">{pairs}</dl>'
+        return EMPTY
+    pairs = html(t"<div><dt>{name}</dt><dd>{brief_text(value)}</dd></div>" for name, value in fields.items())
+    return html(t'<dl class="constants">{pairs}</dl>')
 
 
-def steps(trace: Trace) -> str:
+def steps(trace: Trace) -> Html:
     """Return the initial state and every step as HTML articles."""
     first = state_tables(trace.narration, trace.path.states[0])
-    parts = [
-        f'<article class="step" id="step-0"><h3><span class="number">0</span> {escaped(trace.origin)}</h3>'
-        f'<details class="state" open><summary>full state</summary>{first}</details></article>'
-    ]
-    parts += [article(trace, step) for step in trace.steps]
-    return "".join(parts)
+    return html(
+        t'<article class="step" id="step-0"><h3><span class="number">0</span> {trace.origin}</h3>'
+        t'<details class="state" open><summary>full state</summary>{first}</details></article>',
+        (article(trace, step) for step in trace.steps),
+    )
 
 
-def article(trace: Trace, step: Step) -> str:
+def article(trace: Trace, step: Step) -> Html:
     last = step.number == len(trace.steps)
-    after = f'<p class="ending">{escaped(ending(trace))}</p>' if last and ending(trace) else ""
+    after = (t'<p class="ending">{ending(trace)}</p>') if last and ending(trace) else EMPTY
     tables = state_tables(trace.narration, trace.path.states[step.number], step.changes)
-    return (
-        f'<article class="step{" broken" if step.violated else ""}" id="step-{step.number}">'
-        f'<h3><span class="number">{step.number}</span> {headline(step)}</h3>{step_body(step)}{after}'
-        f'<details class="state"><summary>full state</summary>{tables}</details></article>'
+    return html(
+        t'<article class="step{" broken" if step.violated else ""}" id="step-{step.number}">'
+        t'<h3><span class="number">{step.number}</span> {headline(step)}</h3>{step_body(step)}{after}'
+        t'<details class="state"><summary>full state</summary>{tables}</details></article>'
     )
 
 
-def headline(step: Step) -> str:
-    actor = f'<span class="actor">{escaped(step.actor)}</span> ' if step.actor else ""
-    return f"{actor}<code>{escaped(step.words)}</code>"
+def headline(step: Step) -> Html:
+    actor = (t'<span class="actor">{step.actor}</span> ') if step.actor else EMPTY
+    return html(t"{actor}<code>{step.words}</code>")
 
 
-ARROW = '<span class="to" aria-label="becomes">→</span>'
+def _arrow(label: str) -> Html:
+    return html(t'<span class="to" aria-label="{label}">→</span>')
 
 
-def step_body(step: Step) -> str:
+def step_body(step: Step) -> Html:
     """Return the HTML for one step: its messages, state changes, violated properties and reached goals."""
-    return (
-        arrow_list(step.arrows)
-        + change_list(step.changes)
-        + ("" if step.arrows or step.changes else '<p class="nothing">nothing changes</p>')
-        + property_badges(step.violated, step.reached)
-    )
+    nothing = EMPTY if step.arrows or step.changes else t'<p class="nothing">nothing changes</p>'
+    badges = property_badges(step.violated, step.reached)
+    return html(arrow_list(step.arrows), change_list(step.changes), nothing, badges)
 
 
-def arrow_list(arrows: Iterable[Arrow]) -> str:
-    items = "".join(
-        f'<li class="{escaped(arrow.what)}"><span class="what">{escaped(arrow.what)}</span> '
-        f'<span class="ends">{escaped(arrow.source)} {ARROW.replace("becomes", "to")} {escaped(arrow.dest)}</span> '
-        f"<code>{escaped(arrow.content)}</code></li>"
+def arrow_list(arrows: Iterable[Arrow]) -> Html:
+    items = html(
+        t'<li class="{arrow.what}"><span class="what">{arrow.what}</span> '
+        t'<span class="ends">{arrow.source} {_arrow("to")} {arrow.dest}</span> '
+        t"<code>{arrow.content}</code></li>"
         for arrow in arrows
     )
-    return f'<ul class="arrows">{items}</ul>' if items else ""
+    return html(t'<ul class="arrows">{items}</ul>') if items else EMPTY
 
 
-def change_list(changes: Iterable[Change]) -> str:
-    rows = "".join(_row(change.location(), _cell(_change(change), False)) for change in changes)
-    return f'<table class="changes"><tbody>{rows}</tbody></table>' if rows else ""
+def change_list(changes: Iterable[Change]) -> Html:
+    rows = html(_row(change.location(), _cell(_change(change), False)) for change in changes)
+    return html(t'<table class="changes"><tbody>{rows}</tbody></table>') if rows else EMPTY
 
 
-def _change(change: Change) -> str:
+def _change(change: Change) -> Html:
     match change.kind:
         case ChangeKind.BECOMES:
             before = _code(change.before)
             after = _code(change.after)
-            return f'<span class="before">{before}</span> {ARROW} <span class="after">{after}</span>'
+            return html(t'<span class="before">{before}</span> {_arrow("becomes")} <span class="after">{after}</span>')
         case ChangeKind.JOINS | ChangeKind.INSERTED:
-            return f'<span class="after">+ {_code(change.after)}</span>'
+            return html(t'<span class="after">+ {_code(change.after)}</span>')
         case _:
-            return f'<span class="before">− {_code(change.before)}</span>'
+            return html(t'<span class="before">− {_code(change.before)}</span>')
 
 
-def property_badges(violated: Iterable[str], reached: Iterable[str]) -> str:
-    items = [f'<li class="violated">violates {escaped(name)}</li>' for name in violated]
-    items += [f'<li class="reached">reaches {escaped(name)}</li>' for name in reached]
-    return f'<ul class="marks">{"".join(items)}</ul>' if items else ""
+def property_badges(violated: Iterable[str], reached: Iterable[str]) -> Html:
+    items = [t'<li class="violated">violates {name}</li>' for name in violated]
+    items += [t'<li class="reached">reaches {name}</li>' for name in reached]
+    return html(t'<ul class="marks">{items}</ul>') if items else EMPTY
 
 
 # --- full states ---
 
 
-def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = ()) -> str:
+def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = ()) -> Html:
     """Return a state as HTML tables, highlighting the changed values.
 
     A tuple of records, such as the servers, gets one column per record. Rows that hold only defaults are dimmed.
@@ -210,9 +200,8 @@ def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = (
     touched = {change.where[:depth] for change in changes for depth in range(1, len(change.where) + 1)}
     fields = fields_of(state)
     if fields is None:
-        return f'<p class="whole">{_code(state)}</p>'
-    tables = ""
-    rest = ""
+        return html(t'<p class="whole">{_code(state)}</p>')
+    tables = rest = EMPTY
     for field, value in fields.items():
         if field in narration.message_fields() and narration.in_flight(state):
             rest += _row(field, _cell(_messages(narration, state), False))
@@ -220,7 +209,7 @@ def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = (
             tables += _table(narration, field, value, touched)
         else:
             rest += _row(field, _cell(_code(value), (field,) in touched))
-    return tables + (f'<table class="fields"><tbody>{rest}</tbody></table>' if rest else "")
+    return tables + (html(t'<table class="fields"><tbody>{rest}</tbody></table>') if rest else EMPTY)
 
 
 def _is_table(value: Any) -> bool:
@@ -231,41 +220,38 @@ def _is_table(value: Any) -> bool:
     return fields_of(value[0]) is not None
 
 
-def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: set[tuple[str | int, ...]]) -> str:
+def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: set[tuple[str | int, ...]]) -> Html:
     names = (narration.server_name(n) if field == "servers" else f"{field}[{n}]" for n in range(1, len(records) + 1))
-    heads = "".join(f'<th scope="col">{escaped(name)}</th>' for name in names)
-    rows = ""
+    heads = html(t'<th scope="col">{name}</th>' for name in names)
+    rows = EMPTY
     for name in fields_of(records[0]) or {}:
         values = enumerate((getattr(record, name) for record in records), 1)
-        cells = "".join(_cell(_code(value), (field, number, name) in touched) for number, value in values)
-        quiet = "" if any(name in (non_default_fields(record) or {}) for record in records) else ' class="quiet"'
-        rows += _row(name, cells, quiet)
-    head = f"<thead><tr><th><code>{escaped(field)}</code></th>{heads}</tr></thead>"
-    return f'<div class="scroll"><table class="records">{head}<tbody>{rows}</tbody></table></div>'
+        cells = html(_cell(_code(value), (field, number, name) in touched) for number, value in values)
+        is_quiet = not any(name in (non_default_fields(record) or {}) for record in records)
+        rows += _row(name, cells, t' class="quiet"' if is_quiet else EMPTY)
+    head = t"<thead><tr><th><code>{field}</code></th>{heads}</tr></thead>"
+    return html(t'<div class="scroll"><table class="records">{head}<tbody>{rows}</tbody></table></div>')
 
 
-def _cell(shown: str, touched: bool) -> str:
-    return f'<td class="touched">{shown}</td>' if touched else f"<td>{shown}</td>"
+def _cell(shown: Html, touched: bool) -> Html:
+    return html(t'<td class="touched">{shown}</td>' if touched else t"<td>{shown}</td>")
 
 
-def _row(name: str, cells: str, attributes: str = "") -> str:
-    return f'<tr{attributes}><th scope="row"><code>{escaped(name)}</code></th>{cells}</tr>'
+def _row(name: str, cells: Html, attributes: Markup = EMPTY) -> Html:
+    return html(t'<tr{attributes}><th scope="row"><code>{name}</code></th>{cells}</tr>')
 
 
-def _code(value: Any) -> str:
-    return f"<code>{escaped(brief_text(value))}</code>"
+def _code(value: Any) -> Html:
+    return html(t"<code>{brief_text(value)}</code>")
 
 
-def _messages(narration: Narration, state: Any) -> str:
+def _messages(narration: Narration, state: Any) -> Html:
     lines = []
     for message, count in sorted(narration.in_flight(state).items(), key=lambda item: text_of(item[0])):
-        source, dest = narration.ends(message) or ("", "")
+        source, dest = map(narration.server_name, narration.ends(message) or ("", ""))
         times = f" × {count}" if count > 1 else ""
-        lines.append(
-            f"<li>{escaped(narration.server_name(source))} → {escaped(narration.server_name(dest))} "
-            f"<code>{escaped(narration.content(message))}</code>{times}</li>"
-        )
-    return f'<ul class="in-flight">{"".join(lines)}</ul>'
+        lines.append(t"<li>{source} → {dest} <code>{narration.content(message)}</code>{times}</li>")
+    return html(t'<ul class="in-flight">{lines}</ul>')
 
 
 # --- properties ------------------------------------------------------------------------------------------------------
@@ -280,16 +266,16 @@ _CSS_CLASSES = {
 }
 
 
-def status_table(statuses: Iterable[Status]) -> str:
+def status_table(statuses: Iterable[Status]) -> Html:
     """Return an HTML table of all properties with their kind, status and source."""
-    rows = "".join(
-        f'<tr class="{_CSS_CLASSES[status.outcome]}"><th scope="row">{escaped(status.checked.name)}</th>'
-        f"<td>{status.kind}</td>"
-        f'<td class="standing">{status.outcome}{escaped(status_when(status))}</td>'
-        f'<td class="source">{escaped(status.checked.source)}</td></tr>'
+    rows = html(
+        t'<tr class="{_CSS_CLASSES[status.outcome]}"><th scope="row">{status.checked.name}</th>'
+        t"<td>{status.kind}</td>"
+        t'<td class="standing">{status.outcome}{status_when(status)}</td>'
+        t'<td class="source">{status.checked.source}</td></tr>'
         for status in statuses
     )
     if not rows:
-        return "<p>The specification states no property.</p>"
-    head = "<thead><tr><th>property</th><th>kind</th><th>on this path</th><th>from</th></tr></thead>"
-    return f'<div class="scroll"><table class="statuses">{head}<tbody>{rows}</tbody></table></div>'
+        return html(t"<p>The specification states no property.</p>")
+    head = t"<thead><tr><th>property</th><th>kind</th><th>on this path</th><th>from</th></tr></thead>"
+    return html(t'<div class="scroll"><table class="statuses">{head}<tbody>{rows}</tbody></table></div>')

@@ -5,15 +5,16 @@ extend over later rows, so rows have known heights in the wide layout. In the co
 arrow must end in its own row. Each message gets its own line within a row, so labels never overlap. Text is not
 measured; labels are truncated to a number of monospaced columns.
 
-All text is escaped here. A page that shows a diagram includes ``style()``.
+A page that shows a diagram includes ``style()``.
 """
 
 from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
-from linearizability.shared_output.formatting import escaped, shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 from linearizability.shared_output.html_document import asset
+from linearizability.shared_output.markup import EMPTY, Html, html
 
 CAPTION_COLUMNS = 33
 """Width of a caption in the wide layout."""
@@ -174,56 +175,57 @@ class Diagram:
             yield _Place(top, height, arrivals, departures)
             top += height
 
-    def html(self) -> str:
+    def html(self) -> Html:
         """Return the diagram as a scrollable box: the names of the lanes, then the rows."""
-        names = "".join(
-            f'<text x="{self._x(lane)}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
+        names = html(
+            t'<text x="{self._x(lane)}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
             for lane, name in enumerate(self._lanes)
         )
-        heads = f'<div class="heads"><b></b>{self._svg(HEADING_HEIGHT, names)}<p></p></div>'
-        rows = "".join(f"<li>{self._row(at, row)}</li>" for at, row in enumerate(self._rows))
-        content = f'<div>{heads}<ol aria-label="sequence diagram">{rows}</ol></div>'
-        return f'<div class="diagram {self._layout.css_class}" tabindex="0">{content}</div>'
+        heads = t'<div class="heads"><b></b>{self._svg(HEADING_HEIGHT, names)}<p></p></div>'
+        rows = html(t"<li>{self._row(at, row)}</li>" for at, row in enumerate(self._rows))
+        content = t'<div>{heads}<ol aria-label="sequence diagram">{rows}</ol></div>'
+        return html(t'<div class="diagram {self._layout.css_class}" tabindex="0">{content}</div>')
 
-    def _svg(self, height: int, shapes: str) -> str:
-        return f'<svg width="{self._width}" height="{height}" aria-hidden="true">{shapes}</svg>'
+    def _svg(self, height: int, shapes: Html) -> Html:
+        return html(t'<svg width="{self._width}" height="{height}" aria-hidden="true">{shapes}</svg>')
 
     # --- rows: y is measured from the top of the row ------------------------------------------------------------------
 
-    def _row(self, at: int, row: Row) -> str:
+    def _row(self, at: int, row: Row) -> Html:
         place = self._places[at]
-        shapes = [f'<line class="lane" x1="{x}" x2="{x}" y2="100%"/>' for x in map(self._x, range(len(self._lanes)))]
-        shapes += [self._message(position) for position in place.departures]
-        shapes += [self._mark(row, lane) for lane in row.marked_lanes]
-        shapes += [self._log(place, log) for log in row.logs]
+        lanes = map(self._x, range(len(self._lanes)))
+        shapes = html(t'<line class="lane" x1="{x}" x2="{x}" y2="100%"/>' for x in lanes)
+        shapes += html(map(self._message, place.departures))
+        shapes += html(self._mark(row, lane) for lane in row.marked_lanes)
+        shapes += html(self._log(place, log) for log in row.logs)
 
         number = self._first_number + at
-        time = f"<time>{escaped(row.time)}</time> " if row.time else ""
-        caption = _truncate(row.caption, CAPTION_COLUMNS) if self._layout is WIDE else escaped(row.caption)
-        cells = f"<b>{number}</b>{self._svg(place.height, ''.join(shapes))}<p>{time}{caption}</p>"
+        time = (t"<time>{row.time}</time> ") if row.time else EMPTY
+        caption = _truncate(row.caption, CAPTION_COLUMNS) if self._layout is WIDE else row.caption
+        cells = html(t"<b>{number}</b>{self._svg(place.height, shapes)}<p>{time}{caption}</p>")
         if at == self._loops_to:
             cells += self._loop(place)
 
-        attributes = f'class="{_classes("row", row.css_class)}"'
+        attributes = html(t'class="{_classes("row", row.css_class)}"')
         if row.tooltip:
-            attributes += f' title="{escaped(row.tooltip)}"'
+            attributes += html(t' title="{row.tooltip}"')
         if not row.url:
-            return f"<div {attributes}>{cells}</div>"
+            return html(t"<div {attributes}>{cells}</div>")
 
         # A page's script uses the data to scroll to a step.
         x = CAPTION_END + self._x(min(row.marked_lanes, default=0))
-        return f'<a {attributes} data-step="{number}" data-lane="{x}" href="{escaped(row.url)}">{cells}</a>'
+        return html(t'<a {attributes} data-step="{number}" data-lane="{x}" href="{row.url}">{cells}</a>')
 
-    def _mark(self, row: Row, lane: int) -> str:
+    def _mark(self, row: Row, lane: int) -> Html:
         x = self._x(lane)
         if row.symbol:
-            return f'<text class="symbol" x="{x}" y="{ROW_PADDING + 5}">{escaped(row.symbol)}</text>'
-        return f'<circle class="{_classes("actor", row.css_class)}" cx="{x}" cy="{ROW_PADDING}" r="4.5"/>'
+            return html(t'<text class="symbol" x="{x}" y="{ROW_PADDING + 5}">{row.symbol}</text>')
+        return html(t'<circle class="{_classes("actor", row.css_class)}" cx="{x}" cy="{ROW_PADDING}" r="4.5"/>')
 
-    def _log(self, place: _Place, log: LaneLog) -> str:
+    def _log(self, place: _Place, log: LaneLog) -> Html:
         y = place.height - LOG_HEIGHT + 2
         if not log.entries:
-            return f'<text class="entry" x="{self._x(log.lane)}" y="{y + 12}">empty</text>'
+            return html(t'<text class="entry" x="{self._x(log.lane)}" y="{y + 12}">empty</text>')
 
         left = self._x(log.lane) - ENTRY * len(log.entries) / 2
         boxes = []
@@ -231,22 +233,22 @@ class Diagram:
             x = left + ENTRY * offset
             kind = "entry committed" if entry.is_committed else "entry"
             label = _truncate(entry.label, ENTRY_COLUMNS)
-            boxes.append(f'<rect class="{kind}" x="{_n(x)}" y="{y}" width="{ENTRY}" height="16"/>')
-            boxes.append(f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{y + 12}">{label}</text>')
-        return f'<g class="log"><title>{escaped(log.tooltip)}</title>{"".join(boxes)}</g>'
+            boxes.append(html(t'<rect class="{kind}" x="{_n(x)}" y="{y}" width="{ENTRY}" height="16"/>'))
+            boxes.append(html(t'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{y + 12}">{label}</text>'))
+        return html(t'<g class="log"><title>{log.tooltip}</title>{boxes}</g>')
 
-    def _loop(self, place: _Place) -> str:
+    def _loop(self, place: _Place) -> Html:
         """Draw the arrow from the last row back to this one, left of the numbers."""
         top = ROW_PADDING
         bottom = self._places[-1].top - place.top + ROW_PADDING
         if bottom == top:
             top = 0
             bottom += 4
-        turn = f'<path class="loop" d="M{LOOP_X + 9} {bottom}h-9V{top}h9"/>'
-        head = f'<path class="loop-head" d="M{LOOP_X + 4} {top - 4}l6 4l-6 4z"/>'
-        return f'<svg class="gutter" width="{LOOP_X + 10}" height="{place.height}">{turn}{head}</svg>'
+        turn = t'<path class="loop" d="M{LOOP_X + 9} {bottom}h-9V{top}h9"/>'
+        head = t'<path class="loop-head" d="M{LOOP_X + 4} {top - 4}l6 4l-6 4z"/>'
+        return html(t'<svg class="gutter" width="{LOOP_X + 10}" height="{place.height}">{turn}{head}</svg>')
 
-    def _message(self, position: int) -> str:
+    def _message(self, position: int) -> Html:
         message = self._messages[position]
         sender = self._places[message.sent_at]
         source = self._x(message.source)
@@ -264,26 +266,28 @@ class Diagram:
         elif message.lost_at is not None:
             y = y_in(message.lost_at)
             drawn.append(_line(start_x, start_y, half, y, "arrow lost", head=False))
-            drawn.append(f'<path class="cross" d="M{_n(half - 5)} {_n(y - 5)}l10 10m0 -10l-10 10"/>')
+            drawn.append(html(t'<path class="cross" d="M{_n(half - 5)} {_n(y - 5)}l10 10m0 -10l-10 10"/>'))
         elif not message.readings:
             towards = start_x + (STUB if dest >= start_x else -STUB)
             drawn.append(_line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
 
         if message.label:
             drawn.append(_label(start_x, start_y, dest, message.label))
-        tooltip = f"<title>{escaped(message.tooltip)}</title>" if message.tooltip else ""
-        return f'<g class="flight">{tooltip}{"".join(drawn)}</g>'
+        tooltip = (t"<title>{message.tooltip}</title>") if message.tooltip else EMPTY
+        return html(t'<g class="flight">{tooltip}{drawn}</g>')
 
 
-def _line(x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> str:
+def _line(x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> Html:
     if x1 == x2:
-        curve = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
-        return f'<path class="{kind}" d="{curve}"/>' + (_arrowhead(x2 + BULGE, y2, x2, y2) if head else "")
-    line = f'<path class="{kind}" d="M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"/>'
-    return line + (_arrowhead(x1, y1, x2, y2) if head else "")
+        path = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
+        tip = _arrowhead(x2 + BULGE, y2, x2, y2)
+    else:
+        path = f"M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"
+        tip = _arrowhead(x1, y1, x2, y2)
+    return html(t'<path class="{kind}" d="{path}"/>', tip if head else EMPTY)
 
 
-def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
+def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> Html:
     """Return the head of an arrow that ends at (x2, y2)."""
     length = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
     ux = (x2 - x1) / length
@@ -293,18 +297,18 @@ def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
     points = (
         f"{_n(x2)},{_n(y2)} {_n(back_x - 4 * uy)},{_n(back_y + 4 * ux)} {_n(back_x + 4 * uy)},{_n(back_y - 4 * ux)}"
     )
-    return f'<polygon class="head" points="{points}"/>'
+    return html(t'<polygon class="head" points="{points}"/>')
 
 
-def _label(x: float, y: float, dest: float, label: str) -> str:
+def _label(x: float, y: float, dest: float, label: str) -> Html:
     left = dest < x
-    anchor = ' text-anchor="end"' if left else ""
-    at = f'x="{_n(x - 10 if left else x + 10)}" y="{_n(y - 3)}"'
-    return f'<text class="label" {at}{anchor}>{_truncate(label, ARROW_COLUMNS)}</text>'
+    anchor = (t' text-anchor="end"') if left else EMPTY
+    at = t'x="{_n(x - 10 if left else x + 10)}" y="{_n(y - 3)}"'
+    return html(t'<text class="label" {at}{anchor}>{_truncate(label, ARROW_COLUMNS)}</text>')
 
 
 def _truncate(text: str, columns: int) -> str:
-    return escaped(shortened(visible(text), columns))
+    return shortened(visible(text), columns)
 
 
 def _n(number: float) -> str:
@@ -313,4 +317,4 @@ def _n(number: float) -> str:
 
 
 def _classes(first: str, more: str) -> str:
-    return escaped(f"{first} {more}".rstrip())
+    return f"{first} {more}".rstrip()

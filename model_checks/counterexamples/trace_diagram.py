@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from linearizability.shared_output.markup import Html
 from telegraft.model_checks.counterexamples.annotated_trace import Trace
 from telegraft.model_checks.counterexamples.sequence_diagram import (
     CAPTION_COLUMNS,
@@ -21,7 +22,7 @@ NO_LOG = Log((), 0)
 """The assumed log before the first state, so that empty logs are not drawn there."""
 
 
-def draw(trace: Trace, link: Callable[[int], str] = "#step-{}".format) -> str:
+def draw(trace: Trace, link: Callable[[int], str] = "#step-{}".format) -> Html:
     """Return the diagram of a trace as HTML. ``link`` returns the URL of a step."""
     lanes = {server: lane for lane, (server, _) in enumerate(trace.lanes)}
     names = [name for _, name in trace.lanes]

@@ -7,6 +7,7 @@ import msgspec
 
 from linearizability.shared_output.formatting import plural
 from linearizability.shared_output.html_document import Column, table
+from linearizability.shared_output.markup import Html
 
 HEADINGS = ("family", "tried", "result")
 
@@ -42,6 +43,6 @@ def table_lines(families: Sequence[FamilyResult]) -> Iterator[str]:
         yield f"{name:{name_width}}  {amount:>{amount_width}}  {result}"
 
 
-def table_html(families: Sequence[FamilyResult]) -> str:
+def table_html(families: Sequence[FamilyResult]) -> Html:
     columns = list(map(Column, HEADINGS, ("", "n", "")))
     return table(columns, (family.cells() for family in families))

@@ -6,8 +6,9 @@ from pathlib import Path
 from urllib.parse import quote
 
 from linearizability.report import sections
-from linearizability.shared_output.formatting import escaped, plural
+from linearizability.shared_output.formatting import plural
 from linearizability.shared_output.html_document import note, section, sentence, write_atomically
+from linearizability.shared_output.markup import EMPTY, Html, html
 from telegraft.harness.campaign import report
 from telegraft.harness.campaign.campaign_verdict import SeedWithoutResult, load_summary
 from telegraft.harness.campaign.console import failure_lines, labeled, total_lines
@@ -114,9 +115,9 @@ def _heading(example: Reproduction) -> str:
     return f"{example.property} in a run planned for {example.duration_s:g} s with {faults}{options}:"
 
 
-def _list(items: list[str]) -> str:
-    html = "".join(f"<li>{escaped(item)}</li>" for item in items)
-    return html and f'<ul class="reason">{html}</ul>'
+def _list(items: list[str]) -> Html:
+    body = html(t"<li>{item}</li>" for item in items)
+    return body and html(t'<ul class="reason">{body}</ul>')
 
 
 def _outcomes(summary: Summary) -> dict[int, str]:
@@ -132,56 +133,54 @@ def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
     summary = load_summary(folder, Summary)
     summary.move(Relocation(summary.run_dir, folder))
-    html = crash_section(summary.crash_findings, summary.crash_method) + covered_section(_covered_calls(summary))
+    main = crash_section(summary.crash_findings, summary.crash_method) + covered_section(_covered_calls(summary))
 
-    def link(text: str, run_dir: str) -> str:
+    def link(text: str, run_dir: str) -> Html:
         target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)
-        return f'<a href="{quote(target)}">{escaped(text)}</a>' if run_dir and (folder / target).exists() else ""
+        return html(t'<a href="{quote(target)}">{text}</a>') if run_dir and (folder / target).exists() else EMPTY
 
-    def seed_link(text: str, seed: int) -> str:
-        return link(text, summary.folders.get(seed, "")) or escaped(text)
+    def seed_link(text: str, seed: int) -> Html:
+        return link(text, summary.folders.get(seed, "")) or html(t"{text}")
 
     if example := summary.counterexample:
-        body = f'<p class="reason">{escaped(example.shrinking)}</p>'
+        body = html(t'<p class="reason">{example.shrinking}</p>')
         is_listed = not _is_among_findings(example, summary)
         if is_listed:
-            body += f"<p>{escaped(_heading(example))}</p>{_list(example.faults)}"
-            body += "".join(
-                f'<p class="reason">{escaped(sentence(text))}</p>' for text in _new_detail(example, summary)
-            )
+            body += html(t"<p>{_heading(example)}</p>{_list(example.faults)}")
+            body += html(t'<p class="reason">{sentence(text)}</p>' for text in _new_detail(example, summary))
         body += _list(example.contradiction)
-        body += f"<p>Workload shape: {escaped(format_parts(example.shape, ', '))}.</p>" if example.shape else ""
-        body += note(TIMES) if example.faults and is_listed else ""
-        body += f"<p>{link('Open this run’s report', example.folder)}</p>"
+        body += html(t"<p>Workload shape: {format_parts(example.shape, ', ')}.</p>") if example.shape else EMPTY
+        body += note(TIMES) if example.faults and is_listed else EMPTY
+        body += html(t"<p>{link('Open this run’s report', example.folder)}</p>")
         for name, label in COPYABLE.items():  # headings, because captions are hidden on a phone
             if text := getattr(example, name):
-                body += f"<h3>{label}</h3>{sections.copyable('', name, portable(text))}"
-        html += section("reproduction", "Counterexample", body)
+                body += html(t"<h3>{label}</h3>{sections.copyable('', name, portable(text))}")
+        main += section("reproduction", "Counterexample", body)
 
     if summary.families:
         commands = (sections.copyable("", f"other-{n}", command) for n, command in enumerate(summary.other_families))
-        others = f"<p>{NO_SUCH_PROMISE}</p>{''.join(commands)}" if summary.other_families else ""
+        others = html(t"<p>{NO_SUCH_PROMISE}</p>{commands}") if summary.other_families else EMPTY
         families = section("families", "Families", table_html(summary.families) + others)
-        html = html + families if summary.failures else families + html
+        main = main + families if summary.failures else families + main
 
     if lost := summary.without_result:
-        body = "".join(
-            f'<p class="reason"><b>{seed_link(seeds.capitalize(), run.seed)}:</b> {escaped(run.reason)}</p>'
+        body = html(
+            t'<p class="reason"><b>{seed_link(seeds.capitalize(), run.seed)}:</b> {run.reason}</p>'
             for seeds, run in _unknown_by_reason(summary)
         )
         if control := summary.unknown_control:
-            body += f'<p class="reason">{escaped(control[0])}</p>{_list(control[1:])}'
-        html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
+            body += html(t'<p class="reason">{control[0]}</p>{_list(control[1:])}')
+        main += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
     outcomes = _outcomes(summary)
     links = {seed: link(f"seed {seed}", run_dir) for seed, run_dir in sorted(summary.folders.items())}
-    if items := [f"<li>{anchor}: {escaped(outcomes[seed])}</li>" for seed, anchor in links.items() if anchor]:
-        html += section("runs", "Reports of single runs", f"<ul>{''.join(items)}</ul>")
+    if items := [t"<li>{anchor}: {outcomes[seed]}</li>" for seed, anchor in links.items() if anchor]:
+        main += section("runs", "Reports of single runs", t"<ul>{items}</ul>")
 
     brand = f"campaign on {Path(summary.system).name}"
     facts = [("restarts", restart_counts(summary.restarts))] if summary.restarts else []
     time = ("time", summary.duration_s)
     page = report.render(
-        summary, "campaign", brand, time, html, warnings=summary.warnings, more_facts=facts, link=seed_link
+        summary, "campaign", brand, time, main, warnings=summary.warnings, more_facts=facts, link=seed_link
     )
     write_atomically(folder / "report.html", page)
     return folder / "report.html"

@@ -108,7 +108,7 @@ def test_the_evidence_keeps_the_backticks_in_the_name_of_a_folder(tmp_path):
     (folder / "history.jsonl").touch()
     (folder / "listeners.jsonl").touch()
     entry = evidence_section._entry(read_run(folder), OtherViolation(anomaly="wrong-delivery", detail="twice"))
-    assert "`copy`/listeners.jsonl" in entry
+    assert "`copy`/listeners.jsonl" in entry.source
 
 
 def observed_run(tmp_path, steps):

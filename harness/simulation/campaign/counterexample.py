@@ -8,7 +8,8 @@ from textwrap import fill
 
 import msgspec
 
-from linearizability.shared_output.formatting import escaped, plural, visible
+from linearizability.shared_output.formatting import plural, visible
+from linearizability.shared_output.markup import EMPTY, Html, html
 from telegraft.harness.simulation.campaign.relevant_events import relevant_events
 from telegraft.harness.simulation.cluster.outcome import Event, Failure, Outcome
 from telegraft.model_checks.counterexamples.sequence_diagram import COMPACT, Diagram, Message, Row
@@ -122,7 +123,7 @@ def as_text(example: Counterexample) -> str:
     return "\n\n".join(paragraph.rstrip() for paragraph in paragraphs if paragraph)
 
 
-def _events_as_html(events: tuple[Event, ...]) -> str:
+def _events_as_html(events: tuple[Event, ...]) -> Html:
     lanes = _Lanes(events)
     rows = []
     requests = []
@@ -133,14 +134,13 @@ def _events_as_html(events: tuple[Event, ...]) -> str:
     return Diagram(COMPACT, lanes.names, rows, requests, first_number=1).html()
 
 
-def as_html(example: Counterexample) -> str:
+def as_html(example: Counterexample) -> Html:
     """Format a counterexample as HTML: a sequence diagram of its events, followed by the violated property."""
     failure = example.failure
-    diagram = ""
-    legend = ""
+    diagram = legend = EMPTY
     if example.events:
         diagram = _events_as_html(example.events)
-        legend = f'<p class="note">{escaped(LEGEND)}. {example.omission()}</p>'
+        legend = html(t'<p class="note">{LEGEND}. {example.omission()}</p>')
 
-    contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(failure.detail)}</p>'
-    return f'<div class="core-scroll">{diagram}{contradiction}</div>{legend}'
+    contradiction = t'<p class="reason"><b>{failure.property}:</b> {failure.detail}</p>'
+    return html(t'<div class="core-scroll">{diagram}{contradiction}</div>{legend}')

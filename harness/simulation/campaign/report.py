@@ -6,13 +6,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from linearizability.report import sections
-from linearizability.shared_output.formatting import escaped
-from linearizability.shared_output.html_document import (
-    block,
-    note,
-    section,
-    write_atomically,
-)
+from linearizability.shared_output.html_document import note, section, write_atomically
+from linearizability.shared_output.markup import EMPTY, Html, block, html
 from telegraft.harness.campaign import report
 from telegraft.harness.campaign.campaign_verdict import load_summary
 from telegraft.harness.saved_runs.relocation import Relocation
@@ -35,35 +30,35 @@ def write_report(folder: Path) -> Path:
 
 def render(summary: Summary) -> str:
     """Return the report as one HTML document."""
-    example = _counterexample(summary.counterexample) if summary.counterexample else ""
-    code = _code_coverage(summary.code) if summary.code else ""
+    example = _counterexample(summary.counterexample) if summary.counterexample else EMPTY
+    code = _code_coverage(summary.code) if summary.code else EMPTY
     time = ("simulated", summary.simulated_s)
     return report.render(
         summary,
         "simulation",
         "deterministic simulation",
         time,
-        sections_html=example + _retired(summary),
-        coverage_html=code,
+        own_sections=example + _retired(summary),
+        own_coverage=code,
         more_style=sequence_diagram.style(),
     )
 
 
-def _retired(summary: Summary) -> str:
+def _retired(summary: Summary) -> Html:
     omissions = summary.omissions()
-    return section("retired", "Retired workloads and checks", note(f"{omissions}.")) if omissions else ""
+    return section("retired", "Retired workloads and checks", note(f"{omissions}.")) if omissions else EMPTY
 
 
-def _code_coverage(code: CodeCoverage) -> str:
+def _code_coverage(code: CodeCoverage) -> Html:
     """Return the totals, and the code that never ran, with a paragraph for each file."""
-    listing = ""
+    listing = EMPTY
     for path, gaps in groupby(code.never_reached, key=lambda gap: gap.path):
         by_function = groupby(gaps, key=lambda gap: gap.function)
         places = [f"{function} {', '.join(map(_lines, inside))}" for function, inside in by_function]
-        listing += f'<p class="reason"><b>{escaped(path)}:</b> {escaped("; ".join(places))}</p>'
+        listing += html(t'<p class="reason"><b>{path}:</b> {"; ".join(places)}</p>')
 
     legend = note("These functions and lines never ran. An asterisk marks an exception handler.")
-    return f"<details><summary>{code.describe()}</summary>{legend}{listing}</details>"
+    return html(t"<details><summary>{code.describe()}</summary>{legend}{listing}</details>")
 
 
 def _lines(gap: Gap) -> str:
@@ -71,10 +66,10 @@ def _lines(gap: Gap) -> str:
     return f"{lines}*" if gap.is_handler else lines
 
 
-def _counterexample(example: Counterexample) -> str:
-    html = as_html(example)
+def _counterexample(example: Counterexample) -> Html:
+    body = as_html(example)
     if example.shrinking:
-        html = note(example.shrinking) + html
-    if example.failure.traceback:
-        html += f"<details open><summary>Traceback</summary><pre>{block(example.failure.traceback)}</pre></details>"
-    return section("reproduction", "Counterexample", html + sections.copyable("replay", "replay", example.replay))
+        body = note(example.shrinking) + body
+    if traceback := example.failure.traceback:
+        body += html(t"<details open><summary>Traceback</summary><pre>{block(traceback)}</pre></details>")
+    return section("reproduction", "Counterexample", body + sections.copyable("replay", "replay", example.replay))

@@ -28,11 +28,11 @@ def row(index: int, call: int, end: int | None, request: str = "x", timeout_at: 
 
 
 def draw(rows, strips=()):
-    return Contradiction(rows).svg(strips)
+    return Contradiction(rows).svg(strips).source
 
 
 def listed(rows, strips=()):
-    return Contradiction(rows).html_list(strips)
+    return Contradiction(rows).html_list(strips).source
 
 
 def test_precedences_are_strict_and_transitively_reduced() -> None:

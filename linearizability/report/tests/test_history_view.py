@@ -121,7 +121,7 @@ def test_a_leader_that_is_seen_again_still_leads() -> None:
 
 def test_operations_that_are_called_all_are_counted_once() -> None:
     view = HistoryView(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
-    rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(view))
+    rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(view).source)
     assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]
 
 

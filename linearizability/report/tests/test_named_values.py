@@ -19,7 +19,8 @@ from linearizability.report.history_view import display_value
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.tests.fixtures import data_of, done, history, lost, without_script
 from linearizability.report.tests.test_violation_counts import in_sequence
-from linearizability.shared_output.formatting import prose, shortened
+from linearizability.shared_output.formatting import shortened
+from linearizability.shared_output.markup import prose
 from linearizability.values import shorten, string_difference
 
 ELEMENTS = list(range(40_000_000, 40_000_040))
@@ -102,7 +103,7 @@ def test_the_quotes_of_a_long_string_keep_its_blanks_and_backticks_and_escape_it
     sentence = difference("\x1b `a`  b" + "." * 50, "get", "k", "\x1b `a` b" + "." * 50)
     assert "'\\x1b `a` b." in sentence
     assert "'\\x1b `a`  b." in sentence
-    assert "<code>" not in prose(sentence)
+    assert "<code>" not in prose(sentence).source
 
 
 def test_a_difference_in_a_number_that_a_description_drops_is_quoted():
@@ -178,7 +179,7 @@ def test_a_client_may_be_named_initial():
     ],
 )
 def test_code_is_formatted_except_in_a_users_value(text, html):
-    assert prose(text) == html
+    assert prose(text).source == html
 
 
 def test_the_banner_formats_code():

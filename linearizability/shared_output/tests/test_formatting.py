@@ -1,7 +1,6 @@
 """Tests the escaping of untrusted text and the formatting of numbers."""
 
 import json
-import unicodedata
 
 import pytest
 from hypothesis import given
@@ -10,29 +9,19 @@ from hypothesis import strategies as st
 from linearizability.shared_output.formatting import (
     columns,
     duration,
-    escaped,
-    script_json,
     shortened,
     visible,
     wrapped,
 )
+from linearizability.shared_output.html_document import script_json
 
 ANYTHING = st.text(alphabet=st.characters(), max_size=80)
 
 
 @pytest.mark.long
-@given(ANYTHING)
-def test_escaped_text_has_no_markup_and_can_be_encoded(text: str) -> None:
-    shown = escaped(text)
-    assert not set(shown) & set("<>\"'")
-    assert not {unicodedata.category(char) for char in shown.replace("\u200d", "")} & {"Cc", "Cf", "Cs", "Zl", "Zp"}
-    shown.encode("utf-8")
-
-
-@pytest.mark.long
 @given(st.recursive(ANYTHING, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(ANYTHING, inner, max_size=3)))
 def test_json_in_a_script_element_survives_and_cannot_end_it(value: object) -> None:
-    text = script_json(value)
+    text = script_json(value).source
     assert text.isascii()
     assert not set(text) & set("<>&")
     assert json.loads(text) == value

@@ -10,7 +10,7 @@ from linearizability.shared_output.line_plot import Axis, Line, figure, linear_a
 def test_points_are_placed_by_their_axes():
     across, up = Axis([(0, "0"), (10, "10")]), log_axis([3, 700])
     assert [words for _, words in up.ticks] == ["1", "10", "100", "1,000"]
-    html = figure("a title", [Line("one", [(0, 1), (5, 1000), (10, 10)])], across, up)
+    html = figure("a title", [Line("one", [(0, 1), (5, 1000), (10, 10)])], across, up).source
     (points,) = re.findall(r'<polyline points="([^"]*)"', html)
     places = [tuple(map(float, point.split(","))) for point in points.split()]
     (left, bottom), (middle, top), (right, third) = places

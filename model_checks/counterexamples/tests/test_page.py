@@ -12,7 +12,7 @@ import pytest
 
 from linearizability.shared_output import formatting as markup
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
-from telegraft.model_checks.counterexamples.page import asset, render
+from telegraft.model_checks.counterexamples.page import render, script
 from telegraft.model_checks.counterexamples.path_file import dumps
 from telegraft.model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, CAPTION_COLUMNS
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
@@ -100,7 +100,7 @@ def test_the_page_opens_where_something_is_wrong(name: str, step: str) -> None:
     document = Document(page(name))
     (steps,) = document.of("section", "steps")
     assert steps["data-opens-at"] == step
-    assert "dataset.opensAt" in asset("trace.js")
+    assert "dataset.opensAt" in script()
 
 
 def test_the_banner_says_what_the_property_misses() -> None:
@@ -143,7 +143,7 @@ def test_losses_copies_and_messages_in_flight_are_drawn() -> None:
 
 def test_the_drawing_keeps_within_its_frame_and_its_labels_within_their_room() -> None:
     story, _ = hostile_trace()
-    document = Document(draw(story))
+    document = Document(draw(story).source)
     width = min(float(svg["width"] or 0) for svg in document.of("svg"))
     height = min(float(svg["height"] or 0) for svg in document.of("svg"))
     for line in document.of("circle"):

@@ -48,7 +48,7 @@ def test_run_shows_each_finding_in_every_output():
     result = saved_result(verdict="invalid", reason="why", **keys(UNREADABLE, LOSS, checked=3))
     console = Console(file=io.StringIO(), width=60)
     show(result, HARNESS_RUN, console)
-    page = crash_section(shown_findings(result), [])
+    page = crash_section(shown_findings(result), []).source
     assert "<b>" not in page
     for text in (console.file.getvalue(), details_text(result), html.unescape(page)):
         assert all(part in text for part in ("openat <b> log", "CRASH before write log", "index is empty", START))
@@ -60,7 +60,9 @@ def test_run_shows_each_finding_in_every_output():
 
 
 def test_page_offers_no_start_on_a_removed_image(tmp_path):
-    assert START not in crash_section(shown_findings(saved_result(verdict="invalid", **keys(LOSS)), tmp_path), [])
+    assert (
+        START not in crash_section(shown_findings(saved_result(verdict="invalid", **keys(LOSS)), tmp_path), []).source
+    )
 
 
 def test_campaign_shows_each_finding_once_and_keeps_its_image(tmp_path):
@@ -133,7 +135,7 @@ def test_power_loss_names_what_was_lost():
 def test_failed_restart_quotes_its_log():
     result = saved_result(verdict="invalid", **keys(UNREADABLE | {"log": ["in <module>"]}))
     assert "in <module>" in details_text(result)
-    assert "in &lt;module&gt;" in crash_section(shown_findings(result), [])
+    assert "in &lt;module&gt;" in crash_section(shown_findings(result), []).source
 
 
 @pytest.mark.parametrize("added", [49, 50])

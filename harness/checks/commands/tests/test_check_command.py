@@ -299,7 +299,7 @@ async def test_failed_calls_are_logged_and_the_first_is_shown(prepared, autojump
     assert keys.check.passed_ns < keys.check.failed_ns
     assert [record.getMessage().split()[-1] for record in caplog.records] == ["2.5", "3.0"]
     keys.check.passed_ns = None  # leaves out the chart
-    assert "The call shown here had node" in check_section(SimpleNamespace(verdict=keys))
+    assert "The call shown here had node" in check_section(SimpleNamespace(verdict=keys)).source
 
 
 @pytest.mark.parametrize(

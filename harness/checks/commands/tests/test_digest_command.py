@@ -213,7 +213,7 @@ async def test_violation_has_the_output_of_each_member_as_text(prepared, autojum
     (violation,) = merged(check, VALID).violations
     assert (violation.node, violation.outputs) == (3, {1: ["100"], 2: ["100"], 3: ["<b>{101}"]})
     assert "nodes 1 and 2 print `100`, but node 3 prints `<b>{101}`" in violation.claim
-    assert "&lt;b&gt;{101}" in digest_section(Mock(verdict=result_of(check)))
+    assert "&lt;b&gt;{101}" in digest_section(Mock(verdict=result_of(check))).source
     assert outcome(check, VALID, Excuse(None, only=[DIGEST_MISMATCH])) == UNDECIDED
 
 

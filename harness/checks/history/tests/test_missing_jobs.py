@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from linearizability.shared_output.markup import html
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.shrink import RunShrinker
 from telegraft.harness.campaign.real.suspects import read_timeline
@@ -101,8 +102,8 @@ def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps
     assert words in text
     assert "lost write" not in text
     assert result.anomaly == anomaly
-    run = SimpleNamespace(verdict=result, own_steps=str, params={}, relocation=SimpleNamespace(location=Path()))
-    assert "shipper.log" in next_steps(run)
+    run = SimpleNamespace(verdict=result, own_steps=html, params={}, relocation=SimpleNamespace(location=Path()))
+    assert "shipper.log" in next_steps(run).source
 
 
 @pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
