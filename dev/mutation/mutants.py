@@ -124,8 +124,10 @@ class _Finder(ast.NodeVisitor):
             self.visit(statement)
         self._inside.pop()
 
-    def visit_JoinedStr(self, node: ast.JoinedStr) -> None:
-        """Skip f-strings, which are messages."""
+    def visit_JoinedStr(self, node: ast.JoinedStr | ast.TemplateStr) -> None:
+        """Skip f-strings and t-strings, which are messages and markup."""
+
+    visit_TemplateStr = visit_JoinedStr
 
     def visit_Assert(self, node: ast.Assert) -> None:
         """Generate no mutants in assertions, which exist only for the type checker."""

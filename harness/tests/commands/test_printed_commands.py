@@ -28,7 +28,7 @@ def unquoted_arguments(source):
     """Return the replacement fields that put a path or a URL into a command as it is."""
     found = []
     for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.JoinedStr):
+        if isinstance(node, ast.JoinedStr | ast.TemplateStr):
             parts = (
                 part.value if isinstance(part, ast.Constant) else f"{{{ast.unparse(part.value)}}}"
                 for part in node.values
