@@ -4,10 +4,8 @@ import math
 import os
 import random
 import re
-import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,6 +16,7 @@ import typer
 from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
 from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.formatting import plural
+from linearizability.shared_output.progress import StatusLine
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
 from telegraft.harness.campaign.processes import Jobs, Notice, Results, Runner
@@ -30,15 +29,11 @@ from telegraft.impl.runtime.output import (
     print_result,
     without_ci_commands,
 )
-from telegraft.model_checks.cli.common import ERASE_LINE, status_line
 lazy from telegraft.harness.campaign.dask_cluster import run_plans_on_cluster
 
 SEED_LIMIT = 1 << 32
 MAX_SEEDS = 100_000_000
 MAX_MINUTES = 30 * 24 * 60
-
-PLAIN_LINE_EVERY_S = 5.0
-"""Interval between progress lines when standard error is not a terminal."""
 
 
 def choose_seeds(seeds: str | None, minutes: float | None) -> tuple[range, float]:
@@ -89,37 +84,24 @@ def describe_seeds(seeds: range, budget_s: float, jobs: int, scheduler: str | No
     return f"seeds {which}{limit}, on {scheduler or plural(jobs, 'job')}"
 
 
-@contextmanager
-def progress_display() -> Iterator[Callable[[str], None]]:
-    """Yield a function that rewrites one line on a terminal, and elsewhere prints a line every few seconds."""
-    started = time.monotonic()
-    next_line_s = PLAIN_LINE_EVERY_S
+class ProgressDisplay(StatusLine):
+    """A status line that begins with the elapsed time. It prints notices above itself, and keeps them."""
 
-    def show(text: str) -> None:
-        nonlocal next_line_s
-        elapsed_s = time.monotonic() - started
-        minutes, seconds = divmod(int(elapsed_s), 60)
-        rewrite(line := f"[{minutes}:{seconds:02}] {text}")
-        if not sys.stderr.isatty() and elapsed_s >= next_line_s:
-            next_line_s = elapsed_s + PLAIN_LINE_EVERY_S
-            ERROR.write_line(line)
+    def __init__(self) -> None:
+        super().__init__(log=ERROR.write_line)
+        self.notices: list[Notice] = []
+        self._started_s = time.monotonic()
 
-    with status_line() as rewrite:
-        yield show
+    def show(self, text: str) -> None:
+        minutes, seconds = divmod(int(time.monotonic() - self._started_s), 60)
+        super().show(f"[{minutes}:{seconds:02}] {text}")
 
-
-def notice_display(shown: list[Notice]) -> Callable[[Notice], None]:
-    """Return a function that prints the first notice of each subject, above the line of ``progress_display``.
-
-    It also adds them to ``shown``.
-    """
-
-    def show(notice: Notice) -> None:
-        if all(notice.subject != earlier.subject for earlier in shown):
-            shown.append(notice)
-            ERROR.write_line(f"{ERASE_LINE if sys.stderr.isatty() else ''}{notice.text}")
-
-    return show
+    def notify(self, notice: Notice) -> None:
+        """Print the notice if it is the first of its subject."""
+        if all(notice.subject != earlier.subject for earlier in self.notices):
+            self.notices.append(notice)
+            self.erase()
+            ERROR.write_line(notice.text)
 
 
 def progress(summary: BaseSummary, more: str) -> str:

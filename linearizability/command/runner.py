@@ -1,7 +1,6 @@
 """Checks the histories of a command line in turn, writes the CI reports, and decides the exit code."""
 
 import os
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -133,7 +132,7 @@ class _Runner:
         if is_typed or self._arguments.follow:  # both write to the terminal meanwhile
             return nullcontext()
         prefix = f"file {done + 1} of {len(self._histories)}: " if self._arguments.more_histories else ""
-        return progress.shown(sys.stderr, prefix, self._started_s)
+        return progress.shown(prefix, self._started_s)
 
     @contextmanager
     def _noting_lost_output(self) -> Iterator[None]:

@@ -7,9 +7,10 @@ from typing import Annotated
 import typer
 
 from linearizability.shared_output.closing_lines import with_closing_lines
+from linearizability.shared_output.progress import StatusLine
 from linearizability.verdict import EXIT_CODES
 from telegraft.impl.cli.options import JsonOption
-from telegraft.model_checks.cli.common import CommandError, parse_size, status_line
+from telegraft.model_checks.cli.common import CommandError, parse_size
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.demo_bug_names import IN_FILES
 lazy from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
@@ -32,8 +33,8 @@ def chat_command(
     Examples:
         telegraft model chat --size deep --seed 7
     """
-    with _injection(bug), status_line() as show:
-        result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
+    with _injection(bug), StatusLine() as line:
+        result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=line.show)
 
     typer.echo(with_closing_lines(f"{result.verdict}: {result.reason}\n{result.details}".rstrip()), err=as_json)
     if as_json:

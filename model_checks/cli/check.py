@@ -7,7 +7,6 @@ import json
 import os
 import re
 import signal
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,13 +17,14 @@ import typer
 
 from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.formatting import plural, visible
+from linearizability.shared_output.progress import INTERVAL_S, StatusLine
 from linearizability.verdict import ExitCode
 from telegraft.impl.cli.help import PlainCommand
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import ERROR, print_error
 from telegraft.model_checks import profiles
 from telegraft.model_checks.ci_options import Junit, Markdown
-from telegraft.model_checks.cli.common import CiReports, parse_size, print_list, status_line
+from telegraft.model_checks.cli.common import CiReports, parse_size, print_list
 from telegraft.model_checks.cli.saved_paths import counterexample_trace, running_model, save_counterexample
 from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
 from telegraft.model_checks.counterexamples.annotated_trace import Trace
@@ -36,7 +36,7 @@ from telegraft.model_checks.counterexamples.text import (
     constants_text,
 )
 from telegraft.model_checks.explorer.explore import explore
-from telegraft.model_checks.explorer.limits import Limits, Progress, ProgressCallback
+from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.notation import action_text, standard_fields_of, text_of
 from telegraft.model_checks.explorer.result import Path, Result, Verdict
 from telegraft.model_checks.explorer.search.search_plan import Search
@@ -46,8 +46,6 @@ from telegraft.spec.language import Liveness, Sometimes, SometimesStep
 
 DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""
-
-LINE_EVERY_S = 5.0
 
 MAX_NAMED_PROPERTIES = 5
 
@@ -162,7 +160,7 @@ def check_command(
             workers = free_cores() if can_run_in_parallel else 1
 
         memory_bytes = parse_bytes(memory) if memory else None
-        with deferred_interrupt() as interrupted, progress_printer() as progress:
+        with deferred_interrupt() as interrupted, StatusLine(INTERVAL_S, ERROR.write_line) as line:
             result = explore(
                 chosen.specification,
                 constants,
@@ -175,7 +173,7 @@ def check_command(
                 seed=seed,
                 weights=parse_weights(weight or []),
                 keep_runs=runs_folder is not None,
-                on_progress=progress,
+                on_progress=lambda progress: line.show(str(progress)),
             )
         if result.verdict is Verdict.VALID and not result.properties:
             result = replace(result, verdict=Verdict.UNKNOWN, reason="nothing was checked: the model has no properties")
@@ -296,22 +294,6 @@ def deferred_interrupt() -> Iterator[Callable[[], bool]]:
     finally:
         if is_default:
             signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-@contextmanager
-def progress_printer() -> Iterator[ProgressCallback]:
-    """Yield a callback that updates one line on a terminal, and otherwise prints a line every ``LINE_EVERY_S``."""
-    on_terminal = sys.stderr.isatty()
-    next_s = 0.0 if on_terminal else LINE_EVERY_S
-
-    def report(progress: Progress) -> None:
-        nonlocal next_s
-        if progress.seconds >= next_s:
-            next_s = progress.seconds + (0.1 if on_terminal else LINE_EVERY_S)
-            (show if on_terminal else ERROR.write_line)(str(progress))
-
-    with status_line() as show:
-        yield report
 
 
 def constants_json(value: Any) -> Any:

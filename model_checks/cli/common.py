@@ -5,14 +5,11 @@ exits with 2 and an internal error with 3 (unknown). With ``--json``, a ``Comman
 """
 
 import json
-import os
 import shlex
-import shutil
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from pathlib import Path as File
 from typing import Literal
@@ -26,8 +23,6 @@ from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import ERROR, print_error
 from telegraft.model_checks.ci_options import check_name
-
-ERASE_LINE = "\r\x1b[K"
 
 
 class CommandError(typer.Exit):
@@ -133,30 +128,3 @@ def print_list(about: Mapping[str, str], *, as_json: bool) -> None:
     width = max(map(len, about))
     for name, description in about.items():
         print(f"{name:{width}}  {description}")
-
-
-@contextmanager
-def status_line() -> Iterator[Callable[[str], None]]:
-    """Yield a function that rewrites one line of standard error if that is a terminal. The line is erased on exit."""
-    is_shown = False
-
-    def show(text: str) -> None:
-        nonlocal is_shown
-        if sys.stderr.isatty():
-            is_shown = True
-            sys.stderr.write(f"{ERASE_LINE}{text[: _columns() - 1]}")  # a line that wraps could not be erased
-            sys.stderr.flush()
-
-    try:
-        yield show
-    finally:
-        if is_shown:
-            sys.stderr.write(ERASE_LINE)
-
-
-def _columns() -> int:
-    """Return the terminal width of standard error."""
-    try:
-        return os.get_terminal_size(sys.stderr.fileno()).columns or shutil.get_terminal_size().columns
-    except OSError, ValueError:
-        return shutil.get_terminal_size().columns

@@ -10,10 +10,11 @@ from typing import Annotated, Any
 import typer
 
 from linearizability.shared_output.closing_lines import with_closing_lines
+from linearizability.shared_output.progress import StatusLine
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.extras import missing_extra
 from telegraft.model_checks.ci_options import Junit, Markdown
-from telegraft.model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
+from telegraft.model_checks.cli.common import CiReports, CommandError, parse_size, print_list
 from telegraft.model_checks.cli.program_logs import check_logs
 from telegraft.model_checks.cli.saved_paths import ModelOption
 from telegraft.model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
@@ -123,8 +124,8 @@ def trace_command(
         raise CommandError("--constants and --html require --model")
 
     try:
-        with status_line() as show:
-            result = validate(files, lambda done, total: show(f"{done:,} of {total:,} records validated"))
+        with StatusLine() as line:
+            result = validate(files, lambda done, total: line.show(f"{done:,} of {total:,} records validated"))
     except InvalidTraceFile as error:
         raise CommandError(f"{error} (for a log of your own program, add --model)") from None
 

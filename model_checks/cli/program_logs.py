@@ -9,11 +9,12 @@ import typer
 from linearizability.shared_output.ci_report import CheckResult
 from linearizability.shared_output.closing_lines import with_closing_lines
 from linearizability.shared_output.formatting import visible
+from linearizability.shared_output.progress import StatusLine
 from linearizability.verdict import ExitCode, Verdict
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import print_error
 from telegraft.model_checks.ci_options import would_overwrite_input
-from telegraft.model_checks.cli.common import CiReports, CommandError, status_line, write_file
+from telegraft.model_checks.cli.common import CiReports, CommandError, write_file
 from telegraft.model_checks.cli.saved_paths import running_model
 from telegraft.model_checks.conformance.program_logs import report
 from telegraft.model_checks.conformance.program_logs.log_folders import find_logs
@@ -32,9 +33,9 @@ def check_logs(
         raise CommandError(f"--html would overwrite {page}; give it a path of its own")
 
     logs, skipped, unchecked = find_logs(files)
-    with running_model(source), status_line() as show:
+    with running_model(source), StatusLine() as line:
         model = LogModel(load_model(source, constants))
-        results = [validate(model, file, show) for file in logs]
+        results = [validate(model, file, line.show) for file in logs]
         results = with_unchecked(model, [audited(model, result) for result in results], unchecked)
         checks = {result.file: _check_result(model, result, ci) for result in results}
         page_problem = ""

@@ -25,12 +25,12 @@ from telegraft.harness.bench.cli.options import (
     require_disk,
     require_folder,
 )
-from telegraft.harness.bench.cli.output import ProgressLine, exit_on_error, log, show_loads
+from telegraft.harness.bench.cli.output import exit_on_error, log, run_with_progress, show_loads
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_FAILED
 lazy from linearizability.shared_output.html_document import write_atomically
-lazy from telegraft.harness.bench.load import registry, report, results, runner
+lazy from telegraft.harness.bench.load import registry, report, results
 lazy from telegraft.harness.bench.load.cluster import Deployment, deployed, parse_url, temporary_authority
 lazy from telegraft.harness.bench.load.runner import run_checked_load
 lazy from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
@@ -144,7 +144,6 @@ def load_command(
         raise typer.BadParameter(f"{out} is a folder; name a file", param_hint="--html")
     require_baseline(baseline)
 
-    progress = ProgressLine(seconds)
     # A checked history is recorded without logins, and a cluster behind a trusted proxy requires them.
     trusts_proxy = not check and any(load.workload == registry.WITH_LOGINS for load in loads)
     plain = Deployment(nodes, directory, options={"proxies": ["127.0.0.1"]} if trusts_proxy else {})
@@ -169,10 +168,7 @@ def load_command(
             systems.append(stack.enter_context(baseline_system(baseline, deployment, loads)))
         if tls_cost:
             systems.append(stack.enter_context(temporary_system(results.WITHOUT_TLS, plain, plain_loads)))
-        runs = runner.run_loads(
-            systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
-        )
-        turns = [(name, progress.finish(name, run)) for name, run in runs]
+        turns = run_with_progress(systems, loads, seconds, warm_up, rounds)
         measured = results.report_of_turns(cluster, turns, judgement)
         if out is not None:
             write_atomically(out, report.render(measured))

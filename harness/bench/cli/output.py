@@ -1,7 +1,6 @@
 """Prints the progress, results and errors of the benchmarks."""
 
 import sys
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -9,11 +8,13 @@ from typing import Any
 import msgspec
 import typer
 
+from linearizability.shared_output.progress import StatusLine
 from telegraft.harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
 from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error
-lazy from telegraft.harness.bench.load import report, targets
+lazy from telegraft.harness.bench.load import report, runner, targets
 lazy from telegraft.harness.bench.load.generator import Stats
 lazy from telegraft.harness.bench.load.results import Load, LoadRun, Report, load_label
+lazy from telegraft.harness.bench.load.systems import System
 
 PROGRESS_S = 0.5
 
@@ -63,29 +64,23 @@ def show_loads(measured: Report, as_json: bool, fields: dict[str, Any]) -> None:
         figure_table(figures).print()
 
 
-class ProgressLine:
-    """Prints one line per run to stderr. On a terminal, the line is updated during the run."""
+def run_with_progress(
+    systems: Sequence[System], loads: Sequence[Load], seconds: float, warm_up_s: float, rounds: int
+) -> list[tuple[str, LoadRun]]:
+    """Return the runs of ``run_loads``. Show each on a status line while it lasts, and then print its result."""
 
-    def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
-        self._is_terminal = sys.stderr.isatty()
-        self._updated_s = 0.0
-
-    def update(self, system: str, load: Load, stats: Stats) -> None:
-        now_s = time.monotonic()
-        if self._is_terminal and now_s >= self._updated_s + PROGRESS_S and stats.over_time:
-            self._updated_s = now_s
+    def update(system: str, load: Load, stats: Stats) -> None:
+        if line.is_due():  # a percentile takes time from the load generator
             at_s, count = stats.over_time[-1]
-            elapsed = min(round(at_s), self._seconds)
-            p50_ms = stats.times.percentile(0.5) / 1000
-            self._print(system, load, f"{elapsed:g} of {self._seconds:g} s, {count / at_s:,.0f}/s, p50 {p50_ms:.1f} ms")
+            figures = f"{count / at_s:,.0f}/s, p50 {stats.times.percentile(0.5) / 1000:.1f} ms"
+            line.show(f"{system}, {load_label(load)}: {min(round(at_s), seconds):g} of {seconds:g} s, {figures}")
 
-    def finish(self, system: str, run: LoadRun) -> LoadRun:
-        """Print the result of a run, and return the run."""
-        errors = f", {sum(run.errors.values()):,} errors" if run.errors else ""
-        self._print(system, run.step, f"{run.per_s:,.0f}/s, p50 {run.p50_ms:.1f} ms{errors}\n")
-        return run
-
-    def _print(self, system: str, load: Load, text: str) -> None:
-        erase = "\r\x1b[K" if self._is_terminal else ""
-        print(f"{erase}{system}, {load_label(load)}: {text}", end="", file=sys.stderr, flush=True)
+    turns = []
+    runs = runner.run_loads(systems, loads, seconds=seconds, warm_up_s=warm_up_s, rounds=rounds, progress=update)
+    with StatusLine(PROGRESS_S) as line:
+        for system, run in runs:
+            errors = f", {sum(run.errors.values()):,} errors" if run.errors else ""
+            line.erase()
+            log(f"{system}, {load_label(run.step)}: {run.per_s:,.0f}/s, p50 {run.p50_ms:.1f} ms{errors}")
+            turns.append((system, run))
+    return turns

@@ -22,13 +22,13 @@ from telegraft.harness.bench.cli.options import (
     require_baseline,
     require_disk,
 )
-from telegraft.harness.bench.cli.output import ProgressLine, exit_on_error, log, show_loads
+from telegraft.harness.bench.cli.output import exit_on_error, log, run_with_progress, show_loads
 from telegraft.harness.bench.framework import InputError
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_FAILED
 lazy from telegraft.harness.bench.distance import comparison, measurements
 lazy from telegraft.harness.bench.distance.measurements import Plan
-lazy from telegraft.harness.bench.load import results, runner, system_comparison
+lazy from telegraft.harness.bench.load import results, system_comparison
 lazy from telegraft.harness.cluster.network.wire import Distance
 
 MAX_ROUND_TRIP_MS = 2000
@@ -100,16 +100,12 @@ def peers_command(
     require_disk(directory)
     require_baseline(baseline)
 
-    progress = ProgressLine(seconds)
     with exit_on_error():
         program = system_comparison.find_etcd()
         if not tls and not system_comparison.has_pysyncobj():
             log(system_comparison.PYSYNCOBJ_HINT)
         with system_comparison.running_systems(program, loads, directory, use_tls=tls, baseline=baseline) as systems:
-            runs = runner.run_loads(
-                systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
-            )
-            turns = [(name, progress.finish(name, run)) for name, run in runs]
+            turns = run_with_progress(systems, loads, seconds, warm_up, rounds)
     show_loads(results.report_of_turns([], turns), json, {"rows": system_comparison.compare(turns)})
 
 

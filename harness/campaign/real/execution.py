@@ -8,15 +8,13 @@ from pathlib import Path
 import typer
 
 from telegraft.harness.campaign.console import (
+    ProgressDisplay,
     choose_runner,
     conclude,
     describe_seeds,
-    notice_display,
     progress,
-    progress_display,
     usable_cores,
 )
-from telegraft.harness.campaign.processes import Notice
 from telegraft.harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
 from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
@@ -56,9 +54,8 @@ def execute_campaign(
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
-    notices: list[Notice] = []
-    notify = notice_display(notices)
-    local = run_plans if scheduler else partial(run_plans, notify=notify)  # a worker has no terminal
+    line = ProgressDisplay()
+    local = run_plans if scheduler else partial(run_plans, notify=line.notify)  # a worker has no terminal
     # One task per thread of a Dask worker, because a queued run would end late.
     runner = choose_runner(local, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False)
     try:
@@ -70,9 +67,9 @@ def execute_campaign(
         if not campaign.recorded:
             what = describe_seeds(campaign.seeds, campaign.budget_s, pace.jobs(), scheduler)
             ERROR.write_line(f"running {what}{'' if jobs or scheduler else ' or more'}")
-        with sigterm_as_interrupt(), progress_display() as show:
+        with sigterm_as_interrupt(), line:
             running = CampaignRun(
-                campaign, runner, pace, folder, lambda *state: show(progress(*state)), notify, notices
+                campaign, runner, pace, folder, lambda *state: line.show(progress(*state)), line.notify, line.notices
             )
             summary = running.run()
         FORK_SERVER.stop()  # waits for the nodes of canceled runs

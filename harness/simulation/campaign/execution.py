@@ -7,12 +7,12 @@ import typer
 
 from linearizability.shared_output.formatting import plural
 from telegraft.harness.campaign.console import (
+    ProgressDisplay,
     choose_runner,
     conclude,
     describe_seeds,
     failure_lines,
     progress,
-    progress_display,
     total_lines,
     usable_cores,
 )
@@ -114,12 +114,12 @@ def _run_and_explain(
     The first failing plan, or the saved plan that is being replayed, is then run again to record its history and logs.
     If it fails, the summary gets a counterexample.
     """
-    with sigterm_as_interrupt(), progress_display() as show:
-        summary = run_campaign(campaign, runner, folder, lambda so_far: show(progress(so_far, _coverage(so_far))))
+    with sigterm_as_interrupt(), ProgressDisplay() as line:
+        summary = run_campaign(campaign, runner, folder, lambda now: line.show(progress(now, _coverage(now))))
         if not summary.interrupted and (campaign.plan or summary.failures):
             plan = campaign.plan or replay.first_failing_plan(campaign, summary)
             with saving_evidence(folder.path):
-                summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
+                summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, line.show)
     return summary
 
 

@@ -4,8 +4,10 @@ import json
 import os
 import select
 import termios
+import threading
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -90,4 +92,29 @@ def test_without_a_terminal_nothing_is_started(monkeypatch, capfd):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delattr("threading.Thread")
     assert main(["valid", "--model", "register"]) == 0
+    assert capfd.readouterr().err == ""
+
+
+def show_for_twelve_seconds(monkeypatch):
+    """Offer a status line ten texts a second, and return those that it logs."""
+    logged = []
+    tenth = 0
+    monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=lambda: tenth / 10))
+    threads = threading.active_count()
+    with progress.StatusLine(4, logged.append) as line:
+        for tenth in range(120):
+            line.show(f"at {tenth}")
+        assert threading.active_count() == threads  # otherwise, the model checker could not fork its workers
+    return logged
+
+
+def test_a_status_line_changes_once_in_its_interval_and_is_erased(terminal, monkeypatch):
+    with redirect_stderr(terminal.stream):
+        assert show_for_twelve_seconds(monkeypatch) == []
+    terminal.wait_for("\r     \r")
+    assert terminal.received == "\rat 0\r\rat 40\r\rat 80\r\r     \r"
+
+
+def test_without_a_terminal_a_status_line_logs_a_text_now_and_then(monkeypatch, capfd):
+    assert show_for_twelve_seconds(monkeypatch) == ["at 50", "at 100"]
     assert capfd.readouterr().err == ""

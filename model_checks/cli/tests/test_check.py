@@ -1,6 +1,5 @@
 """``telegraft model check``: exit codes, JSON output and usage errors."""
 
-import io
 import json
 import re
 import signal
@@ -12,8 +11,7 @@ from typer.testing import CliRunner, Result
 
 from telegraft.model_checks import profiles
 from telegraft.model_checks.cli import model_app
-from telegraft.model_checks.cli.check import free_cores, progress_printer
-from telegraft.model_checks.explorer.limits import Progress
+from telegraft.model_checks.cli.check import free_cores
 from telegraft.model_checks.explorer.search import bounded_memory
 from telegraft.model_checks.explorer.tests.toys import NO_LEADER
 from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError, WorkerLost
@@ -227,33 +225,11 @@ def test_only_known_bounds_can_be_set() -> None:
         profile.constants("ci", {"max_term": 5})
 
 
-class Screen(io.StringIO):
-    def __init__(self, is_terminal: bool) -> None:
-        super().__init__()
-        self._is_terminal = is_terminal
-
-    def isatty(self) -> bool:
-        return self._is_terminal
-
-
-@pytest.mark.parametrize("is_terminal", [True, False])
-def test_search_prints_its_progress(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One line kept up to date on a terminal, and taken away at the end; a plain line now and then elsewhere."""
-    screen = Screen(is_terminal)
-    monkeypatch.setattr("sys.stderr", screen)
-    monkeypatch.setenv("COLUMNS", "100")
-    with progress_printer() as tell:
-        for tenth in range(120):
-            tell(Progress(distinct=1000 * tenth, queue=7, depth=3, seconds=tenth / 10))
-    shown = screen.getvalue()
-    assert "7 in the queue, depth 3" in shown
-    assert "states/s" in shown
-    if is_terminal:
-        assert "\n" not in shown
-        assert shown.endswith("\r\x1b[K")
-    else:
-        assert shown.count("\n") == 2
-        assert "\r" not in shown
+def test_search_prints_its_progress_as_plain_lines_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("linearizability.shared_output.progress.LOG_INTERVAL_S", 0.0)
+    shown = run("--profile", "election", "--max-depth", "3").stderr
+    assert re.search(r"\d+ in the queue, depth 2, .*states/s.*\n", shown)
+    assert "\r" not in shown
 
 
 def test_workers_take_free_cores_only(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ import psutil
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign.console import notice_display
+from telegraft.harness.campaign.console import ProgressDisplay
 from telegraft.harness.campaign.processes import NoResult, Notice
 from telegraft.harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
 from telegraft.harness.campaign.tests.support import DaskCluster, wait_until
@@ -191,7 +191,7 @@ def test_error_of_every_update_arrives_before_the_result_and_explains_the_deadli
 
 
 def test_notices_of_one_subject_are_printed_once(capsys):
-    show = notice_display([])
+    show = ProgressDisplay().notify
     for notice in (Notice("add", "seed 1"), Notice("add", "seed 2"), Notice("read", "seed 3")):
         show(notice)
     assert capsys.readouterr().err == "seed 1\nseed 3\n"

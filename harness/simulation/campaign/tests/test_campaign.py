@@ -12,7 +12,6 @@ import typer
 from typer.testing import CliRunner
 
 from telegraft.harness.campaign import campaign_verdict
-from telegraft.harness.campaign import console as shared_cli
 from telegraft.harness.campaign.processes import NoResult, RunnerError
 from telegraft.harness.cli import register
 from telegraft.harness.simulation.campaign import campaign, execution, replay
@@ -150,7 +149,7 @@ def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simu
 
 
 def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):
-    monkeypatch.setattr(shared_cli, "PLAIN_LINE_EVERY_S", 0.0)
+    monkeypatch.setattr("linearizability.shared_output.progress.LOG_INTERVAL_S", 0.0)
     assert "] 2 seeds, 0 failed, 4 faults, 1 of 2 required events\n" in simulate("--seeds 1..3").stderr
 
 
