@@ -9,6 +9,7 @@
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from string.templatelib import Template, convert
 from typing import NoReturn
 lazy from html import escape
@@ -52,19 +53,26 @@ def html(*parts: Markup) -> Html:
 
 
 def _source(value: object) -> str:
-    if isinstance(value, str):
-        return escape(visible(value))
+    if isinstance(value, Template):
+        source = ""
+        for part in value:
+            if isinstance(part, str):
+                source += part
+            elif part.conversion or part.format_spec:
+                source += _source(format(convert(part.value, part.conversion), part.format_spec))
+            else:
+                source += _source(part.value)
+        return source
     if isinstance(value, Html):
         return value.source
-    if isinstance(value, Template):
-        source = value.strings[0]
-        for field, literal in zip(value.interpolations, value.strings[1:], strict=True):
-            shown = convert(field.value, field.conversion)
-            source += _source(format(shown, field.format_spec) if field.format_spec else shown) + literal
-        return source
-    if isinstance(value, Iterable):
-        return "".join(map(_source, value))
-    return _source(format(value))
+    if isinstance(value, str) or not isinstance(value, Iterable):
+        return _escaped(format(value))
+    return "".join(map(_source, value))
+
+
+@lru_cache(maxsize=1 << 10)  # a page repeats its names and coordinates
+def _escaped(text: str) -> str:
+    return escape(visible(text))
 
 
 def block(text: str) -> Html:
