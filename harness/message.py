@@ -4,36 +4,36 @@ A headline has room only for what went wrong, and a list has none for a quoted l
 whose punctuation means nothing to us. So the parts are marked where the text is put together, and a text without such
 marks is split only at its first line break.
 
-A message is a ``Reason`` of the checker with one more part, ``brief``, so the checker's functions extend the others.
+Its parts are a message of the checker, whose functions extend them.
 """
 
 from typing import Self
 
-from linearizability import _reasons as reasons
-from linearizability._reasons import Parts, Reason
+from linearizability import message as reasons
 from linearizability.shared_output.formatting import shortened, visible
 
 MAX_CHARS_PER_COLUMN = 4
 """Combining characters take no column, so the width alone would not bound a text."""
 
 
-class Message(Reason):
+class Message(str):
     """It is a ``str`` because exceptions carry it. Editing it with the operators of ``str`` drops its parts."""
 
+    parts: reasons.Message
     brief: str
     """One line for a list, without any log."""
 
     @classmethod
     def with_parts(cls, text: str, summary: str, details: str, brief: str) -> Self:
         message = cls(text)
-        message.parts = Parts(str(text), summary, details)
+        message.parts = reasons.Message(str(text), summary, details, brief)
         message.brief = brief
         return message
 
     @property
     def summary(self) -> str:
         """What happened, for a headline."""
-        return self.parts.first
+        return self.parts.summary
 
     @property
     def details(self) -> str:
@@ -41,8 +41,8 @@ class Message(Reason):
         return self.parts.details
 
 
-def _with_brief(reason: Reason, brief: str) -> Message:
-    return Message.with_parts(reason, reason.parts.first, reason.parts.details, brief)
+def _with_brief(reason: reasons.Message, brief: str) -> Message:
+    return Message.with_parts(reason.text, reason.summary, reason.details, brief)
 
 
 def as_message(text: str | BaseException) -> Message:
@@ -64,7 +64,7 @@ def joined(*texts: str, separator: str = ". ") -> Message:
     for other in details:
         is_one_line = message.brief == message and "\n" not in separator
         brief = separator.join(filter(None, [message.brief, other.brief])) if is_one_line else message.brief
-        message = _with_brief(reasons.sentences(message, other, separator=separator), brief)
+        message = _with_brief(reasons.sentences(message.parts, other.parts, separator=separator), brief)
     return message
 
 
@@ -73,7 +73,7 @@ def prefixed(prefix: str, text: str) -> Message:
     if "\n" in prefix:
         return as_message(prefix + text)
     message = as_message(text)
-    return _with_brief(reasons.prefixed(prefix, message), prefix + message.brief)
+    return _with_brief(reasons.prefixed(prefix, message.parts), prefix + message.brief)
 
 
 def suffixed(text: str, suffix: str) -> Message:
@@ -82,7 +82,7 @@ def suffixed(text: str, suffix: str) -> Message:
     if not message.details:
         return as_message(message + suffix)
     brief = message.brief + suffix if message.brief == message else message.brief
-    return _with_brief(reasons.suffixed(message, suffix), brief)
+    return _with_brief(reasons.suffixed(message.parts, suffix), brief)
 
 
 def with_log(text: str, introduction: str, log: str) -> Message:

@@ -16,6 +16,7 @@ Is there an order?
     version_monitor/     refutes a history by the versions in its replies, while the search is stuck
     online/              checks a history while it is being written
     verdict              the result; ``limits`` bounds the time and the memory to reach it
+    wording              writes its reason from its facts, as a ``message`` whose parts outputs can show separately
 Why not?
     explanation/         reduces a violation to a few operations and a sentence
     root_causes/         finds the writes or the clock error that probably caused it

@@ -8,10 +8,11 @@ its ``FastResult`` is final. The tests compare every fast check with the search 
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias, runtime_checkable
 
 from linearizability.history import Operation
-from linearizability.verdict import AnomalyExample, Verdict
+from linearizability.message import Text
+from linearizability.verdict import AnomalyExample, Basis, Verdict
 
 OPERATIONS_PER_TICK = 4_096
 """Operations between two calls of ``tick``: a few milliseconds of work."""
@@ -29,12 +30,13 @@ class Contradiction:
     """
 
     operations: tuple[Operation, ...]
-    words: str
+    words: Text
     anomaly: str | None = None
     offending: Operation | None = None
     is_minimal: bool = True
     clock_error: int | None = None
     example: AnomalyExample | None = None
+    basis: Basis = Basis.REPLIES
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ class FastResult:
 
     If valid, ``order`` is a witness in the form that ``search.witness.replay_error`` takes. The checker replays it,
     unless ``is_replayed`` says that the fast check did so against a sequential model and the recorded instants.
-    The ``warnings`` of ``Model.fast_whole`` become those of the result.
+    The ``excuses`` of ``Model.fast_whole`` become those of the result.
 
     If invalid, ``contradiction`` is the reason; None leaves that to ``explanation``, which can ignore everything after
     the return of ``offending``.
@@ -55,7 +57,7 @@ class FastResult:
     is_replayed: bool = False
     contradiction: Contradiction | None = None
     offending: Operation | None = None
-    warnings: tuple[str, ...] = ()
+    excuses: tuple[str, ...] = ()
 
 
 FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "FastResult | None"]
@@ -67,6 +69,16 @@ def decided(result: FastResult | None) -> FastResult | None:
     if result is not None and not hasattr(result, "verdict"):
         raise TypeError(f"fast_check and fast_whole must return a FastResult or None, but one returned {result!r}")
     return None if result is None or result.verdict is Verdict.UNKNOWN else result
+
+
+@runtime_checkable
+class Excusing(Protocol):
+    """A model that allows replies which a history alone cannot confirm. Its ``fast_whole`` names them as it decides."""
+
+    accepts_excuses: bool
+
+    def find_excuses(self, operations: Sequence[Operation], tick: Callable[[], None]) -> tuple[str, ...]:
+        """Return a warning for each kind of such replies in a history that the search has found valid."""
 
 
 class Monitor(Protocol):

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Self, TypeAlias
 
 Process: TypeAlias = int | str
 
@@ -110,13 +110,29 @@ class HistoryError(CheckError):
     from 1, or is 0. If a model begins ``fault`` with "operation" and an index, the ``check`` command adds the line.
     """
 
-    def __init__(self, fault: str, *, source: str = "", line: int = 0, advice: str = "") -> None:
+    def __init__(
+        self, fault: str, *, source: str = "", line: int = 0, advice: str = "", index: int | None = None
+    ) -> None:
         position = source + (f", line {line}" if line else "")
         super().__init__((f"{position}: " if position else "") + fault + (f". {advice}" if advice else ""))
         self.fault = fault
         self.source = source
         self.line = line
         self.advice = advice
+        self.index = index  # of the operation that is at fault
+
+    @classmethod
+    def at(cls, index: int | None, fault: str, *, advice: str) -> Self:
+        """Return the error "operation 7: ``fault``"."""
+        return cls(fault if index is None else f"operation {index}: {fault}", advice=advice, index=index)
+
+    @classmethod
+    def by(cls, index: int, deed: str, *, advice: str) -> Self:
+        """Return the error "operation 7 ``deed``"."""
+        return cls(f"operation {index} {deed}", advice=advice, index=index)
+
+    def with_advice(self, more: str) -> HistoryError:
+        return HistoryError(self.fault, advice=". ".join(filter(None, [self.advice, more])), index=self.index)
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -321,4 +337,4 @@ def _reject_inconsistent(op: Operation) -> None:
         advice = "Take both instants from one monotonic clock, in the task that makes the call"
     else:
         return
-    raise HistoryError(f"operation {op.index} of process {op.process} {fault}", advice=advice)
+    raise HistoryError.by(op.index, f"of process {op.process} {fault}", advice=advice)

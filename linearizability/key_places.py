@@ -73,14 +73,14 @@ class KeyPlace:
         if op.key is not None and self.is_beside:
             return op.key, op
         if not isinstance(op.input, tuple) or len(op.input) != 2:
-            fault = f"operation {op.index} has the input {literal(op.input)}"
-            raise HistoryError(fault, advice="Give a pair (f, value)")
+            raise HistoryError.by(op.index, f"has the input {literal(op.input)}", advice="Give a pair (f, value)")
 
         f, value = op.input
         key, rest = self.split_request(op)
         if key is ABSENT:
-            raise HistoryError(
-                f"operation {op.index}: {f} has the value {literal(value)}, which has no {self}",
+            raise HistoryError.at(
+                op.index,
+                f"{f} has the value {literal(value)}, which has no {self}",
                 advice=f"Checking each key separately (--partition {self.name}) needs it in every request",
             )
         if rest is value:  # the key is among the details
@@ -91,13 +91,15 @@ class KeyPlace:
             reported, output = self.split(output)
             is_update = rest is not None and not isinstance(output, SEQUENCES)  # whose reply may be a status
             if reported is ABSENT and isinstance(self, Position) and not is_update:
-                raise HistoryError(
-                    f"operation {op.index}: {f} has the reply {literal(output)}, which has no {self}",
+                raise HistoryError.at(
+                    op.index,
+                    f"{f} has the reply {literal(output)}, which has no {self}",
                     advice=f"--partition {self.name} needs it in every reply, except null, true and false",
                 )
             if reported is not key and reported is not ABSENT and not equal(reported, key):
-                raise HistoryError(
-                    f"operation {op.index}: {f} of {literal(key)} has a reply of {literal(reported)}",
+                raise HistoryError.at(
+                    op.index,
+                    f"{f} of {literal(key)} has a reply of {literal(reported)}",
                     advice="The recorder mixed up two calls: fix it and record again",
                 )
         return key, rewrite(op, (f, rest), output)

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from itertools import chain
 lazy import resource
 
-from linearizability._reasons import Reason, marked
+from linearizability.message import Text, suffixed
 
 MAX_CONFIGURATIONS = 2_000_000
 """The default cap on stored configurations: under 1 GB, at the 400 bytes each measured on a key-value history."""
@@ -46,10 +46,13 @@ ITEMS_PER_TICK = 2_048
 class Exhausted(Exception):
     """A limit was reached. The message completes the sentence "the check ended because ..."."""
 
-    @property
-    def reason(self) -> str:
-        """The message, with its parts."""
-        return self.args[0] if self.args and isinstance(self.args[0], Reason) else str(self)
+    def __init__(self, reason: Text = "", *, is_deadline: bool = False) -> None:
+        super().__init__(str(reason))
+        self.reason = reason
+        self.is_deadline = is_deadline
+
+    def suffixed(self, suffix: str) -> Exhausted:
+        return Exhausted(suffixed(self.reason, suffix), is_deadline=self.is_deadline)
 
 
 def process_bytes() -> int | None:
@@ -115,7 +118,7 @@ class Limits:
     def tick(self) -> None:
         """Check the deadline, and periodically the memory cap. Raise ``Exhausted`` if either is reached."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
-            raise Exhausted(marked(f"the deadline of {self.deadline_s:g} s was reached", is_deadline=True))
+            raise Exhausted(f"the deadline of {self.deadline_s:g} s was reached", is_deadline=True)
         self._until_sample -= 1
         if self._until_sample <= 0:
             self._sample_memory()

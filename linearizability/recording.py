@@ -32,7 +32,8 @@ from linearizability.models import find
 from linearizability.shared_output.streams import displayed
 from linearizability.values import is_initial
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import Result, Verdict, describe_check
+from linearizability.verdict import Result, Verdict
+from linearizability.wording import describe_check
 
 DEADLINE_S = 30.0
 """The default deadline for checking a recording."""

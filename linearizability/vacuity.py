@@ -20,15 +20,16 @@ from enum import IntEnum
 from itertools import dropwhile, takewhile
 from typing import Any, NamedTuple
 
-from linearizability._reasons import prefixed, sentences
 from linearizability.formats.fields import FINAL_READ
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, by_call
 from linearizability.limits import ticking
+from linearizability.message import Text, prefixed, sentences
 from linearizability.model import INITIAL, WHOLE, Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.search.state_table import are_unchanged, distinct
 from linearizability.values import is_transaction
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import Decision
+from linearizability.wording import NOTHING, no_decision
 
 MANY_CALLS = 10
 """Fewer calls may all be lost by chance, or belong to an example of what a failed call means."""
@@ -39,21 +40,10 @@ SAMPLE_OPERATIONS = 16
 CONDITIONAL = ("cas", "txn")
 """The names of requests that may or may not be updates."""
 
-NOTHING = "nothing to check: "
-
-NO_UPDATE_TRIED = Decision(
-    Verdict.UNKNOWN, sentences(f"{NOTHING}the history has no update", "Add some to the workload")
-)
-NO_UPDATE = Decision(
-    Verdict.UNKNOWN,
-    sentences(f"{NOTHING}no update was acknowledged or seen by a read", "Find out why none took effect"),
-)
-NO_READ = Decision(
-    Verdict.UNKNOWN,
-    sentences(
-        f"{NOTHING}no read returned data after an update had taken effect",
-        "Add reads, or find out why they return none",
-    ),
+NO_UPDATE_TRIED = no_decision(f"{NOTHING}the history has no update", "Add some to the workload")
+NO_UPDATE = no_decision(f"{NOTHING}no update was acknowledged or seen by a read", "Find out why none took effect")
+NO_READ = no_decision(
+    f"{NOTHING}no read returned data after an update had taken effect", "Add reads, or find out why they return none"
 )
 
 _WRONG_REPLY = sentinel("_WRONG_REPLY")
@@ -62,7 +52,7 @@ _WRONG_REPLY = sentinel("_WRONG_REPLY")
 class Gaps(NamedTuple):
     """What a valid history left untested. With a ``reason``, that is everything, and the verdict is unknown."""
 
-    reason: str = ""
+    reason: Text = ""
     warnings: tuple[str, ...] = ()
 
 
@@ -77,17 +67,6 @@ class _Progress(IntEnum):
 def has_certain_operation(operations: Iterable[Operation]) -> bool:
     """Return whether a client's operation certainly happened. Without one, no model needs to be asked."""
     return any(op.outcome is OK and op.process is not INITIAL for op in operations)
-
-
-def empty_reason(given: Sequence[Operation], usable: Sequence[Operation], initial_count: int) -> str:
-    """Return the reason for the verdict on a history without a certain operation."""
-    if len(usable) > initial_count:
-        return f"{NOTHING}no operation certainly happened"
-    failed = len(given) - len(usable)
-    if failed:
-        which = "its only operation" if failed == 1 else f"each of its {failed} operations"
-        return f"{NOTHING}{which} failed, so it certainly did not happen"
-    return f"{NOTHING}the history has no operations"
 
 
 def require(*, has_update: bool, has_read: bool = True, tried_update: bool = True) -> Decision | None:
@@ -128,7 +107,7 @@ def unless_vacuous(
 
     gaps = find_gaps(model, recorded, model.partition(certain), tick)
     if gaps.reason:
-        return Decision(Verdict.UNKNOWN, gaps.reason)
+        return no_decision(gaps.reason)
     return replace(decision, warnings=decision.warnings + gaps.warnings)
 
 
@@ -189,7 +168,7 @@ def find_gaps(
         )
         gap = sentences(fault, "After the last fault, read each key until it answers")
         read = sum(reached is _Progress.TESTED for reached in progress.values())
-        return Gaps(gap) if len(labels) > read else Gaps(warnings=(gap,))
+        return Gaps(gap) if len(labels) > read else Gaps(warnings=(gap.text,))
 
     has_plain_read = any(model.is_read_only(op.input) for op in answered())
     if not has_plain_read and any(model.is_read_only(op.input) for op in lost_reads()):

@@ -4,15 +4,12 @@ A history is invalid if one partition is, and valid only if all are.
 """
 
 import enum
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from linearizability._reasons import Parts, Reason, from_parts, marked, parts_of, prefixed
 from linearizability.history import Operation, by_end
-
-NO_VERDICT = "no verdict: "
-"""The prefix of the reason for an unknown verdict."""
+from linearizability.message import Message, Text
 
 
 class Verdict(enum.StrEnum):
@@ -39,6 +36,40 @@ class ExitCode(enum.IntEnum):
 
 EXIT_CODES: Mapping[str, ExitCode] = {verdict: ExitCode[verdict.name] for verdict in Verdict}
 """The exit code of each verdict. A verdict's string value works as a key too."""
+
+
+class Cause(enum.Enum):
+    """Why a verdict is unknown."""
+
+    DEADLINE = "deadline"
+    MODEL = "model"  # a likely mistake in the model could have caused the verdict
+    EMPTY = "empty"  # no operation certainly happened
+    EXCUSES = "excuses"  # see ``Result.excuses``
+    OTHER = "other"
+
+
+class Basis(enum.Enum):
+    """The kind of evidence for a violation."""
+
+    REPLIES = "replies"
+    VERSIONS = "versions"  # it rests on the promise of the model's ``reply_version`` and ``state_version``
+    ELEMENT = "element"  # one element of a set is wrong
+    FIFO_ORDER = "fifo-order"  # values left a queue in another order than they entered it
+
+
+class Stop(NamedTuple):
+    """The parts of ``Result.progress``: why the check ended, ``clauses`` for the same line, and further ``lines``."""
+
+    why: str
+    clauses: tuple[str, ...] = ()
+    lines: tuple[str, ...] = ()
+
+    def after(self, beginning: str) -> list[str]:
+        return ["; ".join([beginning, *self.clauses]), *self.lines]
+
+    @property
+    def progress(self) -> str:
+        return "\n".join(self.after(self.why))
 
 
 class Dependency(NamedTuple):
@@ -77,10 +108,15 @@ class AnomalyExample:
     """If the history leaves the order of some writes open, cases that cover every order. ``cycle`` is one of theirs."""
     labels: Mapping[int, str] = field(default_factory=dict, hash=False)
     """By index, a description of each transaction of ``core`` with only the steps that are involved."""
-    _parts: Parts | None = field(default=None, repr=False, compare=False, kw_only=True)
+    _message: Message | None = field(default=None, repr=False, compare=False, kw_only=True)
 
-    def __post_init__(self) -> None:
-        _keep_parts(self, "sentence")
+    @property
+    def message(self) -> Message:
+        """The ``sentence`` with its parts."""
+        return self._message if self._message and self._message.text == self.sentence else Message.of(self.sentence)
+
+    def with_sentence(self, text: Text) -> AnomalyExample:
+        return replace(self, sentence=str(text), _message=Message.of(text))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +125,7 @@ class Decision:
     history. The other fields are those of ``Result``."""
 
     verdict: Verdict
-    reason: str
+    reason: Text
     core: tuple[Operation, ...] = ()
     anomaly: str | None = None
     offending: Operation | None = None
@@ -101,6 +137,7 @@ class Decision:
     weakest_violated: str | None = None
     cycle: tuple[Dependency, ...] = ()
     examples: tuple[AnomalyExample, ...] = ()
+    is_usual: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,10 +222,32 @@ class Result:
     suspect: Operation | None = None
     """If the search gave up, the reply at which it was stuck. ``explained_order`` is then the order that got furthest,
     and ``states`` has the state after it. Another order may still explain the reply."""
-    _parts: Parts | None = field(default=None, repr=False, compare=False, kw_only=True)
+    cause: Cause | None = field(default=None, repr=False)  # if unknown
+    stop: Stop | None = field(default=None, repr=False)  # if unknown
+    basis: Basis = field(default=Basis.REPLIES, repr=False)  # if invalid
+    last_reader: int | None = field(default=None, repr=False)  # the index of the latest reply that has a source
+    excuses: tuple[str, ...] = field(default=(), repr=False)  # the warnings about replies that only a log can confirm
+    not_checked: tuple[str, ...] = field(default=(), repr=False)  # what a valid verdict has left out
+    is_usual: bool = field(default=False, repr=False)  # the reason begins by saying that the guarantee holds
+    names_partition: bool = field(default=False, repr=False)  # the reason says which partition is invalid
+    _message: Message | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
-        _keep_parts(self, "reason")
+        if self._message is not None and self._message.text != self.reason:  # by ``dataclasses.replace``
+            for name, default in {"_message": None, "stop": None, "is_usual": False, "names_partition": False}.items():
+                object.__setattr__(self, name, default)
+
+    @property
+    def message(self) -> Message:
+        """The ``reason`` with its parts."""
+        return self._message or Message.of(self.reason)
+
+    def with_reason(self, text: Text) -> Result:
+        return replace(self, reason=str(text), _message=Message.of(text), stop=None)
+
+    def bare(self) -> Result:
+        """Return a result without a verdict, which says only what was checked."""
+        return Result(Verdict.UNKNOWN, self.model, self.operations, self.seconds)
 
     @property
     def is_complete(self) -> bool:
@@ -210,50 +269,3 @@ class Result:
         """The operation at whose return the history becomes invalid, if known."""
         candidates = [part.offending for part in self.partitions if part.offending is not None]
         return min(candidates, key=by_end, default=None)
-
-
-def _keep_parts(owner: Result | AnomalyExample, name: str) -> None:
-    """Store a ``Reason`` as a plain string beside its parts, since some serializers refuse a subclass of ``str``."""
-    text = getattr(owner, name)
-    if isinstance(text, Reason):
-        object.__setattr__(owner, name, str(text))
-        object.__setattr__(owner, "_parts", text.parts)
-    elif owner._parts is not None and owner._parts.text != text:  # ``dataclasses.replace`` gave it another text
-        object.__setattr__(owner, "_parts", None)
-
-
-def reason_of(owner: Result | AnomalyExample) -> Reason:
-    """Return the reason of a result, or the sentence of an example, with its parts."""
-    return from_parts(owner._parts or parts_of(owner.reason if isinstance(owner, Result) else owner.sentence))
-
-
-def no_verdict_reason(cause: str) -> Reason:
-    """Return the reason for an unknown verdict."""
-    return marked(prefixed(NO_VERDICT, cause), cause=str(cause))
-
-
-def with_progress(result: Result, *clauses: str, lines: Sequence[str] = ()) -> Result:
-    """Say how far an unfinished check got, in ``clauses`` that follow its cause and in further ``lines``."""
-    reason = reason_of(result)
-    ending, *earlier = reason.parts.further or ("",)
-    further = ("; ".join([ending, *clauses]), *earlier, *lines)
-    progress = (reason.parts.cause or result.reason) + "\n".join(further)
-    return replace(result, reason=marked(reason, progress=progress, further=further), progress=progress)
-
-
-def describe_check(result: Result) -> str:
-    """Return a phrase such as "3 operations, model register"."""
-    return f"{result.operations} operation{'' if result.operations == 1 else 's'}, model {result.model}"
-
-
-def reason_lines(result: Result) -> list[str]:
-    """Return a result's reason and progress as lines of text, merged into one if the progress repeats the reason."""
-    if result.evidence:
-        return [result.reason, *(f"  {call.input}" for call in result.evidence)]
-    parts = reason_of(result).parts
-    if parts.further and parts.progress == result.progress:
-        return [result.reason + parts.further[0], *parts.further[1:]]
-    if result.reason in (result.progress, NO_VERDICT + result.progress):
-        return [result.reason]
-    progress = result.progress.split("\n") if result.suspect is not None else [result.progress]
-    return [result.reason, *filter(None, progress)]

@@ -40,7 +40,11 @@ INTERNAL_MEMBERS = {
         guarantee decide needs_order order_advice orders_all_keys names_failed_writes check_recording logs
         fast_whole fast_check new_monitor online is_monitored_as_recorded projections about
     """,
-    "linearizability.Result": "evidence coverage suggested_initial labels",
+    "linearizability.HistoryError": "index at by with_advice",
+    "linearizability.Result": """
+        evidence coverage suggested_initial labels cause stop basis last_reader excuses not_checked is_usual
+        names_partition message with_reason bare
+    """,
     "linearizability.recording.Recording": "operation_of call",
     "telegraft.Client": "execute call",
     "telegraft.Message": "remark",

@@ -18,10 +18,10 @@ from typing import Any, Literal, Protocol, runtime_checkable
 import msgspec
 import trio
 
-from linearizability._reasons import violated
 from linearizability.history import HistoryError
 from linearizability.shared_output.streams import displayed
-from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
+from linearizability.verdict import AnomalyExample, Case, Dependency
+from linearizability.wording import violated
 from telegraft.harness.message import Message, as_message
 from telegraft.impl.runtime.processes.supervisor import TimeLimit
 lazy from linearizability import History, Model, Operation, Verdict, check, models
@@ -193,15 +193,14 @@ def check_history(
         return _ignored_replies(error)
     except HistoryError as error:
         return _unreadable(error)
-    parts = reason_of(result).parts
     history_check = HistoryCheck(
         verdict=result.verdict.value,
         reason=result.reason,
-        summary=parts.summary,
-        details=parts.details,
+        summary=result.message.summary,
+        details=result.message.details,
         key=_shared_key(recorded, result.core, result.labels),
-        not_checked=list(parts.not_checked),
-        is_usual=parts.is_usual,
+        not_checked=list(result.not_checked),
+        is_usual=result.is_usual,
         check_s=round(result.seconds, 3),
         operations=result.operations,
         core=[operation.index for operation in result.core],
@@ -214,7 +213,7 @@ def check_history(
         labels=dict(result.labels),
         evidence=[call.input for call in result.evidence],
         coverage={name: dict(counts) for name, counts in result.coverage.items()},
-        warnings=list(map(str, result.warnings)),
+        warnings=list(result.warnings),
         examples=list(map(_example_record, further_examples(result))),
     )
     if result.verdict is Verdict.INVALID:
@@ -320,13 +319,13 @@ def _shared_key(recorded: History, core: Sequence[Operation], labels: Mapping[in
 def _instead(
     check: HistoryCheck, example: AnomalyExample, recorded: History, faults: tuple[list[str], str]
 ) -> HistoryCheck:
-    parts = violated(check.guarantee or "the model", reason_of(example)).parts
+    reason = violated(check.guarantee or "the model", example.message)
     since_s, at_s = _span_s(example.core)
     return msgspec.structs.replace(
         check,
-        reason=parts.text,
-        summary=parts.summary,
-        details=parts.details,
+        reason=reason.text,
+        summary=reason.summary,
+        details=reason.details,
         key=_shared_key(recorded, example.core, example.labels),
         since_s=since_s,
         at_s=at_s,

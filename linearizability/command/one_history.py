@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 lazy from traceback import walk_tb
 
 from linearizability import formats, models
-from linearizability._reasons import sentences
 from linearizability.checker import check
 from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
 from linearizability.command.heap import Heap
@@ -27,6 +26,7 @@ from linearizability.command.summary import (
 from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
+from linearizability.message import sentences
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.recording_mistakes.other_readings import AmbiguousHistory
@@ -38,14 +38,15 @@ from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.progress import report_phase
 from linearizability.subclass_overrides import own_methods
-from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict, no_verdict_reason, reason_of
+from linearizability.verdict import EXIT_CODES, Cause, Result, Verdict
+from linearizability.wording import NO_VERDICT, unknown, with_progress
 lazy from linearizability.command.initial_hint import suggest_initial
 lazy from linearizability.online.follow import StopReason, follow
 lazy from linearizability.recording_mistakes.repeated_keys import without_repeated_keys
 lazy from linearizability.saved_runs.candidates import Candidate, compare
 
 OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
-"""Matches the start of a model's error message about one operation."""
+"""How the manual tells a user's model to name the operation in an error. Built-in models give its ``index``."""
 
 
 type _StopReason = StopReason  # a field would load the lazy name itself
@@ -165,8 +166,10 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         exception = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
         reason = f"the model {name_of(model)!r} failed on this history: {exception}{_failed_method(error, model)}"
         recorded = recorded or History(str(file), ())
-        result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, progress=reason)
-        return _outcome(_Checked(model, recorded, result, end), given, started_s, is_brief=is_brief)
+        result = Result(
+            Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, cause=Cause.OTHER
+        )
+        return _outcome(_Checked(model, recorded, with_progress(result), end), given, started_s, is_brief=is_brief)
 
 
 def _failed_method(error: Exception, model: Model[Any]) -> str:
@@ -207,10 +210,8 @@ def _confirmed(model: Model[Any], recorded: History, violation: Result, deadline
     result = model.check_recording(recorded, violation, deadline_s)
     if result.verdict is Verdict.INVALID:
         return result
-    reason = sentences(
-        "other records of the run may explain a reply that the history does not", "Check it without --follow"
-    )
-    return Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=no_verdict_reason(reason))
+    why = "other records of the run may explain a reply that the history does not"
+    return unknown(result.bare(), sentences(why, "Check it without --follow"))
 
 
 def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: bool) -> Outcome:
@@ -251,7 +252,7 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
 
 def _next_step(result: Result, arguments: Arguments) -> list[str]:
     """Return the line that says how to get a verdict, or how to see more of a violation."""
-    if reason_of(result).parts.is_deadline:
+    if result.cause is Cause.DEADLINE:
         return ["To allow more time, raise --deadline."]
     if not result.core or arguments.explain or arguments.out:
         return []
@@ -310,11 +311,12 @@ def _write_report(model: Model[Any], recorded: History, result: Result, given: I
 def _add_line_number(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
     """Add the file and line number to a model's error about an operation."""
     named = OPERATION_ERROR.match(error.fault)
-    if named is None or error.line or not arguments.history.is_file():  # a pipe can be read only once
+    index = int(named[1]) if error.index is None and named else error.index
+    if index is None or error.line or not arguments.history.is_file():  # a pipe can be read only once
         return error
 
     def is_rejected(op: Operation) -> bool:
-        if op.index != int(named[1]):
+        if op.index != index:
             return False
         try:
             model.partition([op])
@@ -324,5 +326,5 @@ def _add_line_number(error: HistoryError, model: Model[Any], arguments: Argument
 
     line = formats.line_of(arguments.history, arguments.format or None, is_rejected)
     # If the operation is rejected only together with others, use the line of its call.
-    line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == int(named[1]))
+    line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == index)
     return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)

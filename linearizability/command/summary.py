@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from linearizability import formats
-from linearizability.explanation.explanation import format_state
 from linearizability.history import OK, PENDING, History, HistoryError, Operation, by_call, by_end
 from linearizability.model import Model
 from linearizability.report import contradiction_text
@@ -22,7 +21,9 @@ from linearizability.report.headline import (
 )
 from linearizability.shared_output.streams import escaped_line
 from linearizability.values import describe_request, is_initial, literal, shorten
-from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
+from linearizability.verdict import AnomalyExample, Result, Verdict
+from linearizability.wording import describe_check, reason_lines
+lazy from linearizability.explanation.explanation import format_state
 lazy from linearizability.explanation.suspect import furthest_order_lines
 lazy from linearizability.models.transactions.isolation import IsolationModel
 lazy from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
@@ -184,11 +185,10 @@ def text_summary(
     model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, explain: bool
 ) -> list[str]:
     """Return the lines that the command prints: the verdict, its reason, the warnings, and then the details."""
-    parts = reason_of(result).parts
     reason, *more = reason_lines(result)
-    names_partition = parts.names_partition
+    names_partition = result.names_partition
     if result.cycle:  # the drawing has the other sentences
-        reason = parts.first
+        reason = result.message.summary
         more = ["", *cycle_lines(result.cycle, result.cases, result.guarantee), ""]
 
     headline = verdict_line(result, result.seconds)

@@ -11,23 +11,31 @@ There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE
 If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
-from linearizability._reasons import marked, sentences, suffixed
-from linearizability.explanation.finding import Finding, Violation, prefix_partition
 from linearizability.explanation.minimal_core import Core, irreducible_core, is_contradiction, quick_core, until
 from linearizability.explanation.overwrites import recent_past
 from linearizability.explanation.state_before_violation import StateBefore, locate_violation, state_before
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
+from linearizability.message import Message, Text, prefixed, sentences, suffixed
 from linearizability.model import Model
-from linearizability.model_wrappers import fast_check_of
+from linearizability.model_wrappers import HashableState, fast_check_of
 from linearizability.search.step_cache import UnhashableState
 from linearizability.subclass_overrides import built_in_name
-from linearizability.values import elided_difference, literal, reference, shorten, string_difference
+from linearizability.values import (
+    elided_difference,
+    in_display_order,
+    literal,
+    reference,
+    shorten,
+    string_difference,
+    whole_literal,
+)
+from linearizability.verdict import AnomalyExample, Basis, Dependency, PartitionResult, Result, Verdict
 
 MAX_CORE_SIZE = 4
 """The most operations in an explanation; more are hard to read."""
@@ -65,23 +73,91 @@ RECENT_STATE_BUDGET = 5_000
 NO_ORDER = "no order of the operations explains all replies"
 
 
+class Finding(NamedTuple):
+    """The reason for a violation, and its details. All but ``before`` and ``unexplained`` are fields of ``Result``."""
+
+    reason: Text
+    core: tuple[Operation, ...] = ()
+    core_is_minimal: bool = False
+    anomaly: str | None = None
+    clock_error: int | None = None
+    before: StateBefore | None = None
+    core_is_of_state: bool = False
+    invalid_partition: tuple[Operation, ...] = ()
+    cycle: tuple[Dependency, ...] = ()
+    examples: tuple[AnomalyExample, ...] = ()
+    basis: Basis = Basis.REPLIES
+    names_partition: bool = False
+    unexplained: Operation | None = None  # if there is no core, the reply that the reason names
+
+    @classmethod
+    def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
+        """Return the finding for a contradiction that a fast check or a monitor found."""
+        finding = cls(found.words, found.operations, found.is_minimal, found.anomaly, found.clock_error, before)
+        finding = finding._replace(basis=found.basis)
+        if found.example is None:
+            return finding
+        return finding._replace(cycle=found.example.cycle, examples=(found.example,))
+
+    def within(self, where: str) -> Finding:
+        """Begin the reason with the partition in which the violation occurred, given its ``partition_suffix``."""
+        return (
+            self._replace(reason=prefixed(f"{where.strip()}: ", self.reason), names_partition=True) if where else self
+        )
+
+    def result(self, model: str, operations: int, seconds: float, parts: tuple[PartitionResult, ...]) -> Result:
+        """Return the invalid result of a check with this finding."""
+        details = self._asdict()
+        del details["reason"], details["unexplained"]
+        if (before := details.pop("before")) is not None:
+            details["explained_order"] = before.order
+            details["states"] = tuple(state.value if type(state) is HashableState else state for state in before.states)
+            blamed = {op.index for op in self.core}
+            if before.source is not None and before.offending.index in blamed and before.source.index not in blamed:
+                details["sources"] = (before.source,)
+        return Result(Verdict.INVALID, model, operations, seconds, parts, **details).with_reason(self.reason)
+
+
+class Violation(NamedTuple):
+    """What the check knows about an invalid partition.
+
+    ``operations`` are all of its operations in call order, and ``where`` is its ``partition_suffix``. ``offending``, if
+    known, is an operation by whose return it is invalid. ``contradiction`` comes from the fast check, if any.
+    ``configurations`` is the number that the search visited. ``is_indivisible`` means that subsets cannot be checked,
+    because ``fast_whole`` or a monitor decided. ``run_monitor`` runs the model's monitor, and may raise ``Exhausted``.
+    """
+
+    operations: Sequence[Operation]
+    where: str
+    offending: Operation | None
+    contradiction: Contradiction | None
+    configurations: int
+    is_indivisible: bool
+    run_monitor: Callable[[], Contradiction | None] = lambda: None
+    is_from_monitor: bool = False
+
+    def finding(self, known: Contradiction, before: StateBefore | None = None) -> Finding:
+        """Return the finding for its ``contradiction``. A monitor does not know its partition."""
+        return Finding.of(known, before).within(self.where if self.is_from_monitor else "")
+
+
 def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *, explain: bool) -> Finding:
     """Explain an invalid partition. An error during the explanation does not hide the violation."""
     known = violation.contradiction
     if known is not None and not explain:
-        return Finding(known.words, anomaly=known.anomaly, clock_error=known.clock_error)
+        return violation.finding(known)._replace(core=(), core_is_minimal=False, cycle=(), examples=())
     if not explain:
-        return Finding(_unexplained_reply(model, violation.offending, violation.where))
+        return _finding_of_reply(model, violation.offending, violation.where)
     try:
         return _explain(model, violation, limits)
     except UnhashableState:
         raise
     except Exception as error:
         if known is not None:
-            return Finding.of(known)
-        fallback = _unexplained_reply(model, violation.offending, violation.where)
+            return violation.finding(known)
+        fallback = _finding_of_reply(model, violation.offending, violation.where)
         failure = f" (the explanation failed: {type(error).__name__}: {error})"
-        return Finding(suffixed(fallback, failure), unexplained=violation.offending)
+        return fallback._replace(reason=suffixed(fallback.reason, failure), unexplained=violation.offending)
 
 
 def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding:
@@ -92,7 +168,7 @@ def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding
     offending = violation.offending
     budget = violation.configurations + len(operations) + MIN_STATE_BUDGET  # for each step: about what the check took
     if known is not None and _is_sufficient(known, violation):
-        return Finding.of(known, _brief_state_before(model, violation, limits, budget))
+        return violation.finding(known, _brief_state_before(model, violation, limits, budget))
 
     before: StateBefore | None = None
     core: Core | None = None
@@ -106,8 +182,10 @@ def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding
         if from_monitor is None or len(operations) <= MAX_OPERATIONS_FOR_CORE:
             core = _find_core(model, violation, before, limits)
         if from_monitor is not None and core is None:
-            text = prefix_partition(from_monitor.words, violation.where)
-            return Finding(text, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly)
+            finding = Finding(
+                from_monitor.words, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly
+            )
+            return finding.within(violation.where)
 
         if core is None and before is None and known is None and offending is None:
             offending = locate_violation(model, operations, limits, MAX_LOCATING_CHECKS * budget)
@@ -115,12 +193,14 @@ def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding
                 before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
 
     if core is not None:
-        text = model.explain(core.operations) or _describe_core(model, core, violation.where)
-        return Finding(text, core.operations, core.is_minimal, model.classify(core.operations), before=before)
+        own = model.explain(core.operations)
+        text = own or _describe_core(model, core, violation.where)
+        finding = Finding(text, core.operations, core.is_minimal, model.classify(core.operations), before=before)
+        return finding._replace(names_partition=bool(violation.where) and not own)
     if before is not None:
         return explain_by_state(model, before, violation)
     if known is not None:
-        return Finding.of(known)
+        return violation.finding(known)
     return _explain_by_reply(model, violation, offending)
 
 
@@ -168,14 +248,20 @@ def _explain_by_reply(model: Model[Any], violation: Violation, offending: Operat
     past = tuple(op for op in operations if op.call <= (last.ret or 0))
     if len(past) > MAX_CORE_SIZE:
         past = () if offending is None else (offending,)
-    return Finding(_unexplained_reply(model, offending, violation.where), past)
+    return _finding_of_reply(model, offending, violation.where)._replace(core=past)
+
+
+def _finding_of_reply(model: Model[Any], op: Operation | None, where: str) -> Finding:
+    return Finding(_unexplained_reply(model, op, where), names_partition=bool(where))
 
 
 def explain_by_state(model: Model[Any], before: StateBefore, violation: Violation) -> Finding:
     """Explain a violation by the states that the object could have had before the first impossible reply."""
     core = tuple(sorted((*before.causes, before.offending), key=by_call))
-    text = model.explain(core) or _describe_state_before(model, before, violation)
-    return Finding(text, core, len(core) == 1, model.classify(core), before=before, core_is_of_state=True)
+    own = model.explain(core)
+    text = own or _describe_state_before(model, before, violation)
+    finding = Finding(text, core, len(core) == 1, model.classify(core), before=before, core_is_of_state=True)
+    return finding._replace(names_partition=bool(violation.where) and not own)
 
 
 def _find_core(model: Model[Any], violation: Violation, before: StateBefore | None, limits: Limits) -> Core | None:
@@ -230,12 +316,9 @@ def _name_operation(model: Model[Any], op: Operation) -> str:
 
 def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> str:
     if op is None:
-        return marked(NO_ORDER + where, names_partition=bool(where))
-    return marked(
-        f"no order of the operations explains the reply to operation {op.index} of process {op.process}{where}: "
-        f"{shorten(model.describe_operation(op))}",
-        names_partition=bool(where),
-    )
+        return NO_ORDER + where
+    reply = f"the reply to operation {op.index} of process {op.process}{where}"
+    return f"no order of the operations explains {reply}: {shorten(model.describe_operation(op))}"
 
 
 def _describe_core(model: Model[Any], core: Core, where: str) -> str:
@@ -245,10 +328,10 @@ def _describe_core(model: Model[Any], core: Core, where: str) -> str:
     rest = "whatever else happened" if core.is_open_world else "whether or not the others took effect"
     count = len(core.operations)
     claim = "this cannot be true" if count == 1 else f"these {count} operations cannot all be true"
-    return marked(f"{claim}{where}, {rest}: {reported}", names_partition=bool(where))
+    return f"{claim}{where}, {rest}: {reported}"
 
 
-def _describe_state_before(model: Model[Any], before: StateBefore, violation: Violation) -> str:
+def _describe_state_before(model: Model[Any], before: StateBefore, violation: Violation) -> Message:
     """Describe the state before a reply, the calls that produced it, and the concurrent updates."""
     text = [_unexplained_reply(model, before.offending, violation.where)]
     if len(before.states) > 1:
@@ -309,6 +392,13 @@ def format_state(model: Model[Any], state: Any) -> str:
     return shorten(model.describe_state(state))
 
 
+def _whole_description(model: Model[Any], state: Any) -> str:
+    """Describe a state. If the model shows it as a literal, restore the middle that a long one loses."""
+    text = model.describe_state(state)
+    value = in_display_order(state.value if type(state) is HashableState else state)
+    return whole_literal(value) if text == literal(value) else text
+
+
 def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -> list[str]:
     """Return a sentence about a difference in the elided middle of a reply and the most similar state, or none.
 
@@ -317,7 +407,7 @@ def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -
     if built_in_name(model) == "kv" and isinstance(op.output, str):  # it describes only the end of a string
         quotes = None if op.input[0] == "cas" else string_difference(op.output, states)
     else:
-        quotes = elided_difference(literal(op.output), map(model.describe_state, states))
+        quotes = elided_difference(whole_literal(op.output), (_whole_description(model, state) for state in states))
     if quotes is None:
         return []
     return [f"At its first difference, the reply has ({quotes[0]}) instead of ({quotes[1]})"]

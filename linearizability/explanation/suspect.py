@@ -20,7 +20,8 @@ from linearizability.subclass_overrides import (
     version_hooks,
 )
 from linearizability.values import name_operation
-from linearizability.verdict import Result, with_progress
+from linearizability.verdict import Result
+from linearizability.wording import with_progress
 
 MIN_ATTEMPTS = 100
 """A search that has advanced within this many configurations is not stuck. It only ran out of time."""

@@ -46,8 +46,8 @@ class Following:
         """Record the start of a call. Raise ``HistoryError`` if it is not a log operation."""
         validate(operation)
         if operation.index in self._operations:
-            raise HistoryError(
-                f"operation {operation.index} is called twice", advice="Number the operations of a history uniquely"
+            raise HistoryError.by(
+                operation.index, "is called twice", advice="Number the operations of a history uniquely"
             )
         self._advance(operation.call)
         self._operations[operation.index] = operation
@@ -61,7 +61,7 @@ class Following:
         """Record the end of a call. Raise ``HistoryError`` if it never started or if time goes backward."""
         validate(operation)
         if operation.index not in self._operations:
-            raise HistoryError(f"operation {operation.index} ends but was never called", advice="Record its call")
+            raise HistoryError.by(operation.index, "ends but was never called", advice="Record its call")
         if operation.outcome is Outcome.FAIL:
             del self._operations[operation.index]
             self._never_appended(operation)

@@ -4,16 +4,17 @@ The input is ``("echo", payload)``. The output is the payload, or an object that
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
-from linearizability._reasons import holds, violated
 from linearizability.history import OK, UNKNOWN, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import Model
 from linearizability.models.operation_parsing import parse_request
 from linearizability.values import equal, field_name, name_operation
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision
+from linearizability.wording import holds, refuted
 
 ECHO = "echo"
 
@@ -45,19 +46,12 @@ class Echo(Model[None]):
                 wrong.append(op)
 
         if not wrong:
-            return Decision(Verdict.VALID, holds(self.guarantee, "every reply repeats its request"))
+            return holds(self.guarantee, "every reply repeats its request")
 
         first = min(wrong, key=by_end)
         sentence = f"{name_operation(first, self.describe_operation)} did not get its request back"
-        return Decision(
-            Verdict.INVALID,
-            violated(self.guarantee, sentence),
-            core=(first,),
-            anomaly=WRONG_ECHO,
-            offending=first,
-            counts={WRONG_ECHO: len(wrong)},
-            examples=(AnomalyExample(WRONG_ECHO, sentence, (first,)),),
-        )
+        example = AnomalyExample(WRONG_ECHO, sentence, (first,))
+        return replace(refuted(self.guarantee, example, {WRONG_ECHO: len(wrong)}), offending=first, examples=(example,))
 
 
 def _is_echo(payload: Any, reply: Any) -> bool:

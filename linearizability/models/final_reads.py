@@ -15,15 +15,16 @@ import math
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
-from linearizability._reasons import sentences
 from linearizability.formats.fields import FINAL_READ, NODE
 from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
+from linearizability.message import sentences
 from linearizability.model import INITIAL
 from linearizability.models.operation_parsing import parse_request
 from linearizability.values import as_key
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import Decision
+from linearizability.wording import no_decision
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
 
@@ -91,7 +92,7 @@ class AddsAndReads(NamedTuple):
             f"{silent[0].index} was not checked for lost adds"
         )
         advice = f"Repeat each final read until it is answered, by the same process or with the same field {NODE!r}"
-        return Decision(Verdict.UNKNOWN, sentences(fault, advice))
+        return no_decision(fault, advice)
 
 
 def _node_of(read: Operation) -> Hashable:

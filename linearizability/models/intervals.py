@@ -19,8 +19,9 @@ from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call, history_prefix
+from linearizability.message import Text
 from linearizability.shrinking import least, shrink
-from linearizability.verdict import Verdict
+from linearizability.verdict import Basis, Verdict
 
 NEVER = math.inf
 """Return time of an operation that never returned. Used only in comparisons."""
@@ -99,8 +100,9 @@ class Refutation:
     """
 
     suspects: list[Operation]
-    reason: str
+    reason: Text
     likely_offending: Operation | None = None
+    basis: Basis = Basis.REPLIES
 
 
 Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refutation | None"]
@@ -142,7 +144,9 @@ def run_check(
     # The prefix has lost the later replies, so report the operations as they were recorded.
     recorded = {op.index: op for op in operations}
     in_call_order = tuple(recorded[op.index] for op in sorted(core, key=by_call))
-    contradiction = Contradiction(in_call_order, reason, offending=offending, is_minimal=is_minimal)
+    contradiction = Contradiction(
+        in_call_order, reason, offending=offending, is_minimal=is_minimal, basis=refutation.basis
+    )
     return FastResult(Verdict.INVALID, method, contradiction=contradiction)
 
 
@@ -178,7 +182,7 @@ def _shortest_invalid_prefix(
 
 def minimize_refutation(
     operations: Sequence[Operation], refutation: Refutation, is_read: Callable[[Operation], bool], decide: Decide
-) -> tuple[list[Operation], str, bool]:
+) -> tuple[list[Operation], Text, bool]:
     """Minimize a contradiction; return its operations, its explanation, and whether it is proven minimal.
 
     All other operations are weakened: reads are dropped and updates get an unknown outcome.

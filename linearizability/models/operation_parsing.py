@@ -121,15 +121,16 @@ def _denies(reply: Mapping[Any, Any], sent: Any) -> bool:
 def invalid_value(op: Operation, advice: str, problem: str = "") -> HistoryError:
     """Return the error for an operation whose request has a malformed value."""
     f, value = op.input
-    return HistoryError(f"operation {op.index}: {f} has the value {literal(value)}{problem}", advice=advice)
+    return HistoryError.at(op.index, f"{f} has the value {literal(value)}{problem}", advice=advice)
 
 
 def reject_reply(op: Operation, expected: str) -> None:
     """Raise ``HistoryError`` for an unrecognized reply, if the operation is ok. ``expected`` lists valid ones."""
     if op.outcome is not Outcome.OK:
         return
-    raise HistoryError(
-        f"operation {op.index}: {op.input[0]} returned {literal(op.output)}, which this model does not recognize",
+    raise HistoryError.at(
+        op.index,
+        f"{op.input[0]} returned {literal(op.output)}, which this model does not recognize",
         advice=f"Expected {expected}. Record null for a success, the type fail if the update certainly had "
         "no effect, and info if that is unknown. For the old or the new value, or whether it changed, see --replies",
     )
@@ -145,9 +146,9 @@ def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) 
     """Return an input as (name, value). Raise ``HistoryError`` unless the name is one of ``known``."""
     if not isinstance(input, tuple) or len(input) != 2 or input[0] not in known:
         shown = input[0] if isinstance(input, tuple) and input else input
-        where = "" if index is None else f"operation {index}: "
-        raise HistoryError(
-            f"{where}{literal(shown)} is not supported by this model",
+        raise HistoryError.at(
+            index,
+            f"{literal(shown)} is not supported by this model",
             advice=f"Expected {', '.join(known)}. If the history is for another model, select it with --model",
         )
     return input

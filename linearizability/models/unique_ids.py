@@ -71,5 +71,5 @@ class UniqueIds(Model[Issued]):
 def _normalize(op: Operation) -> Operation:
     f, _ = parse_request(op.input, ("generate",), op.index)
     if (op.output is None or op.output is False) and op.outcome is Outcome.OK:
-        raise HistoryError(f"operation {op.index} got no identifier", advice="Record the type fail if there was none")
+        raise HistoryError.by(op.index, "got no identifier", advice="Record the type fail if there was none")
     return rewrite(op, (f, None), as_value(op.output))

@@ -23,14 +23,14 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.checker import check_part
-from linearizability.explanation.explanation import NO_ORDER
-from linearizability.explanation.finding import Finding, partition_suffix, prefix_partition
+from linearizability.explanation.explanation import NO_ORDER, Finding
 from linearizability.fast_check import Contradiction
 from linearizability.history import UNKNOWN, History, Operation, Outcome
-from linearizability.model import WHOLE, Model
+from linearizability.model import WHOLE, Model, name_of
 from linearizability.models.monitoring import METHOD
 from linearizability.online.partitions import InitialOperations, PartitionChecks, PartitionMonitors
 from linearizability.verdict import PartitionResult, Result, Verdict
+from linearizability.wording import partition_suffix
 
 PAUSE_S = 0.4
 """The minimum pause between checks. A violation is reported within a second if a check takes under 0.3 s: a check that
@@ -79,6 +79,7 @@ class Watcher:
         self._unsettled: list[Operation] = []  # completions at that instant
         self._unsettled_line = 0  # of the last reply among them
         self._label: Hashable = WHOLE  # the partition of the contradiction
+        self._where = ""  # the ``partition_suffix`` of the contradiction
         self._has_changed = self._is_searching = False
         self._next_check_s = clock() + PAUSE_S
         self._next_poll_s = self._next_read_s = -math.inf
@@ -139,9 +140,8 @@ class Watcher:
 
     def _poll_monitors(self) -> None:
         if (violation := self._monitors.poll()) is not None:
-            self._label, contradiction = violation
-            reason = prefix_partition(contradiction.words, partition_suffix(self._model, self._label))
-            self.contradiction = replace(contradiction, words=reason)
+            self._label, self.contradiction = violation
+            self._where = partition_suffix(self._model, self._label)
 
     def _search_clock(self) -> float:
         """Return the current time, as a check's clock. Periodically also read new lines or abort a slow explanation."""
@@ -189,6 +189,7 @@ class Watcher:
             verdict = self._check(self._model, operations, initial=self._initial, explain=False).verdict
         if is_settled and verdict is Verdict.INVALID:
             self.contradiction = Contradiction((), NO_ORDER, is_minimal=False)
+            self._where = ""
         if is_settled or verdict is Verdict.VALID or not operations:
             return ""
 
@@ -239,9 +240,9 @@ class Watcher:
                 if checks.is_violated(label, lambda: settled) and (result := checks.result(count)):
                     return result
 
-        finding = Finding(NO_ORDER) if known is None else Finding.of(known)
+        finding = Finding(NO_ORDER) if known is None else Finding.of(known).within(self._where)
         parts = () if self._is_online else (PartitionResult(label, Verdict.INVALID, count, 0, 0, 0, method=METHOD),)
-        return finding.result(Verdict.INVALID, self._model, count, self._clock() - started_s, parts)
+        return finding.result(name_of(self._model), count, self._clock() - started_s, parts)
 
     @contextmanager
     def _timeout(self, count: int) -> Iterator[None]:

@@ -35,7 +35,7 @@ from linearizability.root_causes.other_types import name_other_type
 from linearizability.root_causes.value_sources import name_sources
 from linearizability.subclass_overrides import online_of, own_methods
 from linearizability.values import equal
-from linearizability.verdict import Result, Verdict, reason_of
+from linearizability.verdict import Cause, Result, Verdict
 
 POLL_S = 0.1
 """The polling interval while the file does not grow."""
@@ -192,7 +192,7 @@ def _audited(model: Model[Any], operations: Sequence[Operation], result: Result)
         max_configurations=MAX_CONFIGURATIONS,
         explain=False,
     )
-    if reason_of(checked).parts.blames_model:
+    if checked.cause is Cause.MODEL:
         return checked
     if checked.verdict is Verdict.VALID:
         methods = " or ".join(own_methods(model, FOLLOWING_METHODS) or ["step"])

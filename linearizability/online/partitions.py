@@ -15,17 +15,17 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability.explanation.explanation import explain_by_state
-from linearizability.explanation.finding import Violation, partition_suffix
+from linearizability.explanation.explanation import Violation, explain_by_state
 from linearizability.fast_check import Contradiction, FastResult, Monitor, poll
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
-from linearizability.model import WHOLE, Model, initial_operations, object_label
+from linearizability.model import WHOLE, Model, initial_operations, name_of, object_label
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.queue.recent_values_monitor import ValueWindow
 from linearizability.online.incremental_check import IncrementalCheck
 from linearizability.subclass_overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
+from linearizability.wording import partition_suffix
 
 
 class InitialOperations:
@@ -240,7 +240,7 @@ class PartitionChecks:
         part = PartitionResult(
             self.last_checked, Verdict.INVALID, check.count, 0, 0, 0, offending=before.offending, method="growing"
         )
-        return finding.result(Verdict.INVALID, self._model, count, time.monotonic() - started_s, (part,))
+        return finding.result(name_of(self._model), count, time.monotonic() - started_s, (part,))
 
 
 class Recheck:

@@ -90,6 +90,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     return HistoryError(
         f"{_request(keys.example)}: every request has a key, but the model {model.name} is a single object",
         advice=keys.advice_to("give each key its own object") if model.orders_all_keys else keys.advice,
+        index=keys.example.index,
     )
 
 
@@ -99,7 +100,7 @@ def _reject_replies_without_key(model: Keyed, operations: Sequence[Operation]) -
         is_longer = op.outcome is OK and isinstance(op.output, list | tuple) and len(op.output) > 2
         if is_longer and isinstance(op.input[1], list | tuple) and equal(op.input[1][1:], [None]):
             fault = f"{_request(op)}, so the first element of its reply was taken for the key"
-            raise HistoryError(fault, advice="Record [key, reply]")
+            raise HistoryError(fault, advice="Record [key, reply]", index=op.index)
 
 
 def built_in_base(model: Model[Any]) -> Model[Any] | None:
@@ -146,7 +147,9 @@ def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, lookups
     elements = set(map(value_key, added))
     for op in suspects:
         if value_key(_wrapped_element(op.input[1])) in elements:
-            raise HistoryError(f"{_request(op)}, which wraps an element", advice="Give the element alone")
+            raise HistoryError(
+                f"{_request(op)}, which wraps an element", advice="Give the element alone", index=op.index
+            )
 
 
 def _wrapped_element(value: Any) -> Any:
@@ -163,8 +166,9 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
 
     found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_marker(op.output)), None)
     if found is not None and not any(op.input[0] == model.puts and is_marker(op.input[1]) for op in operations):
-        raise HistoryError(
-            f"operation {found.index}: {found.input[0]} returned {literal(found.output)}, which was never inserted",
+        raise HistoryError.at(
+            found.index,
+            f"{found.input[0]} returned {literal(found.output)}, which was never inserted",
             advice=f"Record null if the {model.name} was empty",
         )
 

@@ -40,7 +40,7 @@ from linearizability.subclass_overrides import version_hooks
 from linearizability.values import scalars
 from linearizability.values.maps import MAP_TYPES
 from linearizability.values.named_tuples import SCALARS
-from linearizability.verdict import Result, Verdict, reason_of
+from linearizability.verdict import Basis, Result, Verdict
 
 MAX_CONFIGURATIONS = 20_000
 """The search limit for each candidate: enough for any history that is small enough to show."""
@@ -95,7 +95,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
 
-    trials = _Trials(model, core, pictured, result.anomaly, is_by_versions=reason_of(result).parts.is_by_versions)
+    trials = _Trials(model, core, pictured, result.anomaly, is_by_versions=result.basis is Basis.VERSIONS)
     alone: Reproduction | None = None
     with suppress(_NotJson):
         excerpt = model.excerpt(recorded, operations)

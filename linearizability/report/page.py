@@ -36,7 +36,8 @@ from linearizability.shared_output.formatting import count, plural
 from linearizability.shared_output.html_document import Column, note, section, sentence, table
 from linearizability.shared_output.markup import EMPTY, Html, block, html
 from linearizability.values import describe_request, is_initial, shorten
-from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
+from linearizability.verdict import PartitionResult, Result, Verdict
+from linearizability.wording import reason_lines
 
 MAX_PARTITION_ROWS = 40
 """Rows in the table of partitions: invalid and unknown ones first, then the largest."""
@@ -202,7 +203,7 @@ def banner(
 
     sentences = reason_lines(result)
     if result.core:
-        sentences[0] = reason_of(result).parts.summary
+        sentences[0] = result.message.summary
     if result.core and result.failed_writes:  # the reason's details name them
         writes = plural(len(result.failed_writes), "write")
         sentences.append(f"{writes} recorded as failed would explain it")
@@ -235,7 +236,7 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
     drawn = sections.contradiction(
-        view, rows, reason_of(result).parts.details, rest, result.cycle, result.cases, result.guarantee
+        view, rows, result.message.details, rest, result.cycle, result.cases, result.guarantee
     )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read

@@ -18,10 +18,10 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
-from linearizability._reasons import sentences
 from linearizability.explanation.overwrites import recent_past
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, by_end, without_reply
 from linearizability.limits import Limits
+from linearizability.message import sentences
 from linearizability.model import INITIAL, Model
 from linearizability.root_causes.failing_part import COLLECTIONS, conflict_of, failing_part
 from linearizability.root_causes.trials import Trial, Trials, leaves_violation, up_to_conflict
@@ -31,7 +31,7 @@ from linearizability.subclass_overrides import built_in_name
 from linearizability.vacuity import is_update
 from linearizability.values import describe_request, name_operation, scalars
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import Result, Verdict, reason_of
+from linearizability.verdict import Result, Verdict
 
 MAX_TRIED_SINGLY = 8
 """The likeliest failed writes are tried one by one, which fast checks can decide."""
@@ -76,7 +76,7 @@ def name_failed_writes(
             return result
     except Exception:  # the verdict stands, also if the model cannot handle an unknown reply
         return result
-    return replace(result, reason=sentences(reason_of(result), _sentence(found)), failed_writes=tuple(found.writes))
+    return replace(result.with_reason(sentences(result.message, _sentence(found))), failed_writes=tuple(found.writes))
 
 
 def _may_have_happened(op: Operation) -> bool:

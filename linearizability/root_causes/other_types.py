@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability._reasons import sentences
 from linearizability.history import OK, Operation, by_end
+from linearizability.message import sentences
 from linearizability.model import Model
 from linearizability.root_causes.failing_part import conflict_of, failing_part
 from linearizability.vacuity import is_update
@@ -23,7 +23,7 @@ from linearizability.values import (
     value_key,
 )
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import Result, reason_of
+from linearizability.verdict import Result
 
 TYPE_NAMES: dict[type, str] = {
     int: "number",
@@ -56,7 +56,7 @@ def name_other_type(model: Model[Any], operations: Sequence[Operation], result: 
                 f"The types differ: operation {reply.index} returned {_describe(shown)}, "
                 f"but {reference(write)} ({shorten(describe_request(write))}) has {_describe(written)}"
             )
-            return replace(result, reason=sentences(reason_of(result), sentence), sources=_sources(result, write))
+            return replace(result.with_reason(sentences(result.message, sentence)), sources=_sources(result, write))
     return result
 
 

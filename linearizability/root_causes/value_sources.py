@@ -18,8 +18,8 @@ from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any, TypeAlias
 
-from linearizability._reasons import marked, sentences
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
+from linearizability.message import sentences
 from linearizability.model import INITIAL, Model
 from linearizability.models.keyed import STORES
 from linearizability.models.register import register_access
@@ -28,7 +28,7 @@ from linearizability.models.register.last_writes_monitor import observations
 from linearizability.root_causes.failing_part import COLLECTIONS, failing_part
 from linearizability.subclass_overrides import built_in_name
 from linearizability.values import name_operation
-from linearizability.verdict import Result, reason_of
+from linearizability.verdict import Result
 
 MAX_REPLIES = 4
 """A larger core gets no sources: its picture is crowded already."""
@@ -50,7 +50,7 @@ def name_sources(model: Model[Any], operations: Sequence[Operation], result: Res
     if 0 < len(result.core) <= MAX_REPLIES and result.anomaly is None:  # a model that classifies has its own reason
         with suppress(Exception):  # the verdict stands, also if the model cannot describe an operation
             return _with_sources(model, operations, result)
-    return replace(result, sources=())
+    return replace(result, sources=(), last_reader=None)
 
 
 def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
@@ -76,8 +76,8 @@ def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Re
 
     named = [_sentence(model, readers[source.index], source, result.core) for source in sources]
     last_reader = readers[sources[-1].index].index if sources else None
-    reason = marked(sentences(reason_of(result), *named), last_reader=last_reader)
-    return replace(result, sources=tuple(sorted(sources, key=by_call)), reason=reason)
+    result = result.with_reason(sentences(result.message, *named))
+    return replace(result, sources=tuple(sorted(sources, key=by_call)), last_reader=last_reader)
 
 
 def shows_old_value(model: Model[Any], result: Result) -> bool:
@@ -182,7 +182,7 @@ def overwritten_read(model: Model[Any], result: Result) -> tuple[Operation, Oper
         return None
 
     write = _overwrite(read, source, result.core)
-    if write is None or reason_of(result).parts.last_reader != read.index:
+    if write is None or result.last_reader != read.index or result.failed_writes:
         return None
     return read, write
 

@@ -130,7 +130,7 @@ def _without_keys(operations: Sequence[Operation], place: KeyPlace | None) -> Se
             f"With keys (--partition {place.name}), each request has one and its reply repeats it. "
             "Correct the client that recorded this operation, and run the test again"
         )
-        raise HistoryError(error.fault, advice=advice) from None
+        raise HistoryError(error.fault, advice=advice, index=error.index) from None
 
 
 def steps_in(operations: Sequence[Operation]) -> Iterator[Sequence[Any]]:

@@ -7,15 +7,17 @@ from html import escape
 
 import pytest
 
-from linearizability import History, Operation, Verdict, check, checker, models
+from linearizability import History, HistoryError, Operation, Verdict, check, checker, models
 from linearizability.__main__ import main
-from linearizability._reasons import sentences, with_period, without_period
 from linearizability.command.summary import text_summary
 from linearizability.explanation import explanation
 from linearizability.history import OK
+from linearizability.message import sentences, with_period, without_period
 from linearizability.report.page import render
 from linearizability.root_causes import value_sources
-from linearizability.verdict import Decision, reason_lines, reason_of
+from linearizability.tests.command_line import history
+from linearizability.verdict import Decision
+from linearizability.wording import reason_lines
 
 USERS_TEXT = "the order of J. Doe is empty. It had two items"
 
@@ -45,17 +47,17 @@ def test_the_page_does_not_cut_the_texts_of_a_users_model():
 
 def test_a_reason_is_a_plain_string_whose_parts_survive_copies():
     result = check(models.find("register"), STALE)
-    parts = reason_of(result).parts
+    parts = result.message
     assert type(result.reason) is str
     assert parts.details
     assert result.reason == f"{parts.summary}. {parts.details}"
     for other in (replace(result, seconds=0.0), copy.deepcopy(result), pickle.loads(pickle.dumps(result))):
-        assert reason_of(other).parts == parts
+        assert other.message == parts
 
 
 def test_a_replaced_reason_or_progress_wins_over_the_old_parts():
-    parts = reason_of(replace(check(models.find("register"), STALE), reason=USERS_TEXT)).parts
-    assert (parts.summary, parts.details, parts.last_reader) == (USERS_TEXT, "", None)
+    parts = replace(check(models.find("register"), STALE), reason=USERS_TEXT).message
+    assert (parts.summary, parts.details) == (USERS_TEXT, "")
 
     unknown = check(models.find("register"), STALE, max_configurations=1, fast=False)
     assert reason_lines(unknown)[0].startswith(f"{unknown.reason}; ")
@@ -64,8 +66,8 @@ def test_a_replaced_reason_or_progress_wins_over_the_old_parts():
 
 
 def test_only_our_own_last_period_is_removed():
-    assert without_period(with_period(sentences("first", "it read etc."))).parts.details == "it read etc."
-    assert without_period("it read etc.") == "it read etc."
+    assert without_period(with_period(sentences("first", "it read etc."))).details == "it read etc."
+    assert without_period("it read etc.").text == "it read etc."
 
 
 def test_the_partition_is_named_although_a_users_text_contains_its_name():
@@ -83,21 +85,33 @@ def test_the_partition_is_named_although_a_users_text_contains_its_name():
 def test_rewording_a_sentence_changes_only_that_sentence(monkeypatch, wording):
     monkeypatch.setattr(value_sources, "_sentence", lambda *_: wording)
     monkeypatch.setattr(explanation, "_describe_core", lambda *_: wording)
-    parts = reason_of(check(models.find("register"), STALE, fast=False)).parts
-    assert (parts.summary, parts.details, parts.last_reader) == (wording, wording, 2)
+    result = check(models.find("register"), STALE, fast=False)
+    assert (result.message.summary, result.message.details, result.last_reader) == (wording, wording, 2)
 
 
 def test_the_advice_about_the_deadline_does_not_depend_on_the_wording(monkeypatch, tmp_path, capsys):
-    history = tmp_path / "history.jsonl"
+    path = tmp_path / "history.jsonl"
     records = [f'{{"process": 0, "type": "{kind}", "f": "write", "value": 1}}\n' for kind in ("invoke", "ok")]
-    history.write_text("".join(records))
+    path.write_text("".join(records))
 
     def give_up(*_, **__):
         checker.Limits(iter(range(0, 1000, 10)).__next__, 1.0).tick_after_batch()
 
-    monkeypatch.setattr("linearizability.verdict.NO_VERDICT", "undecided: ")
+    monkeypatch.setattr("linearizability.wording.NO_VERDICT", "undecided: ")
     monkeypatch.setattr(checker, "_split", give_up)
-    assert main([str(history), "--model", "register"]) == 3
+    assert main([str(path), "--model", "register"]) == 3
     printed = capsys.readouterr().out
     assert "undecided: " in printed
     assert "raise --deadline" in printed
+
+
+@pytest.mark.parametrize(
+    "error", [HistoryError("its value is odd", index=2), HistoryError("operation 2 has an odd value")], ids=str
+)
+def test_an_error_gets_its_line_from_its_index_or_as_the_manual_says(monkeypatch, tmp_path, capsys, error):
+    def reject(*_):
+        raise error
+
+    monkeypatch.setattr(checker, "_split", reject)
+    assert main([str(history(tmp_path)), "--model", "register"]) == 2
+    assert f"history.jsonl, line 3: {error.fault}" in capsys.readouterr().err

@@ -49,9 +49,7 @@ MAX_VALUE_CHARACTERS = 1_000
 def shorten(text: str) -> str:
     """Put a description on one line, and elide its middle if it is long."""
     line = " ".join(text.split())
-    if isinstance(text, Elided) or len(line) <= MAX_DESCRIPTION_CHARACTERS:
-        return line
-    return elide(line, DESCRIPTION_END_CHARACTERS)
+    return line if len(line) <= MAX_DESCRIPTION_CHARACTERS else elide(line, DESCRIPTION_END_CHARACTERS)
 
 
 def head(text: str, length: int) -> str:
@@ -67,13 +65,7 @@ def tail(text: str, length: int) -> str:
     return head(text[: -length - 2 : -1], length)[::-1]
 
 
-class Elided(str):
-    """A text without its middle. ``whole`` is the original."""
-
-    whole: str
-
-
-def elide(text: str, kept: int) -> Elided:
+def elide(text: str, kept: int) -> str:
     """Keep this many characters at each end of a text. Its length and a checksum tell it from similar ones."""
     first = head(text, kept)
     last = tail(text, kept)
@@ -81,20 +73,12 @@ def elide(text: str, kept: int) -> Elided:
         first = first[: first.rindex(", ") + 1]
         last = last[last.index(", ") + 2 :]
     checksum = crc32(text.encode(errors="surrogatepass"))
-    elided = Elided(f"{first} ... ({len(text):,} characters, crc {checksum:08x}) ... {last}")
-    elided.whole = text
-    return elided
-
-
-def whole_text(text: str) -> str:
-    """Undo ``elide``."""
-    return text.whole if isinstance(text, Elided) else text
+    return f"{first} ... ({len(text):,} characters, crc {checksum:08x}) ... {last}"
 
 
 def elided_difference(text: str, others: Iterable[str]) -> tuple[str, str] | None:
     """Quote where a description first differs from the most similar other one, if ``shorten`` may hide that place."""
-    text = whole_text(text)
-    same, other = max(((_common_length(text, each), each) for each in map(whole_text, others)), default=(0, ""))
+    same, other = max(((_common_length(text, each), each) for each in others), default=(0, ""))
     length = min(len(text), len(other))
     if length <= MAX_DESCRIPTION_CHARACTERS or not VISIBLE_CHARACTERS < same < length - VISIBLE_CHARACTERS:
         return None
@@ -129,6 +113,10 @@ def _near(text: str, place: int) -> str:
     if ", " in after[1:]:  # the character at ``place`` must stay
         after = after.rpartition(", ")[0]
     return before + after
+
+
+def in_display_order(state: Any) -> Any:
+    return sorted_for_display(state) if isinstance(state, set | frozenset) else state
 
 
 def sorted_for_display[Item](values: Iterable[Item]) -> list[Item]:
@@ -175,6 +163,8 @@ MISMATCH = "mismatch"
 
 
 class _NilString(str):
+    """An empty string with an identity of its own."""
+
     __slots__ = ()
 
 
@@ -200,7 +190,7 @@ class Tagged:
     value: Any
 
     def __repr__(self) -> str:
-        return f"#{self.tag} {_whole_literal(self.value)}"
+        return f"#{self.tag} {whole_literal(self.value)}"
 
 
 PLAIN = frozenset((str, int, type(None), Unknown))
@@ -285,14 +275,14 @@ def literal(value: Any) -> str:
 
     A long value loses its middle.
     """
-    text = _whole_literal(value)
+    text = whole_literal(value)
     return text if len(text) <= MAX_VALUE_CHARACTERS else elide(text, VALUE_END_CHARACTERS)
 
 
-def _whole_literal(value: Any, in_map: bool = False) -> str:
-    part = partial(_whole_literal, in_map=in_map or isinstance(value, MAP_TYPES))
+def whole_literal(value: Any, in_map: bool = False) -> str:
+    part = partial(whole_literal, in_map=in_map or isinstance(value, MAP_TYPES))
     if isinstance(value, ByContent):
-        return _whole_literal(value.value, in_map)
+        return whole_literal(value.value, in_map)
     if value is None or type(value) in (bool, float):
         return json.dumps(value)
     if in_map and type(value) is str:
@@ -325,7 +315,7 @@ def field_name(key: Any) -> str:
     """Return a key as a JSON field name, which must be a string."""
     if isinstance(key, Keyword):
         return key.name
-    return key if isinstance(key, str) else _whole_literal(as_integer(key))
+    return key if isinstance(key, str) else whole_literal(as_integer(key))
 
 
 def class_key(value: Any) -> Any:  # mypy takes a tuple that contains a class for unhashable
@@ -427,7 +417,7 @@ class Value(ByContent):
         self._hash = hash(key)
 
     def __repr__(self) -> str:
-        return _whole_literal(self.value)
+        return whole_literal(self.value)
 
 
 def scalars(value: Any) -> Iterator[Any]:

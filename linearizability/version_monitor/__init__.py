@@ -145,11 +145,11 @@ class VersionMonitor:
             return None
 
         first, later = found.operations
-        words = resting_on_versions(
+        return resting_on_versions(
+            (first, later),
             f"{self._hooks.name(later)} shows version {versions[later.index]}, but it began after "
-            f"{self._hooks.name(first)} had returned with version {versions[first.index]}"
+            f"{self._hooks.name(first)} had returned with version {versions[first.index]}",
         )
-        return Contradiction((first, later), words, is_minimal=False)  # either reply may be impossible by itself
 
     def _once_tested(
         self, found: Contradiction, returns: Sequence[Operation], versions: Mapping[int, int], sweep: Sweep | None

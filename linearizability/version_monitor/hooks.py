@@ -9,14 +9,16 @@ from contextlib import contextmanager
 from operator import index
 from typing import Any, TypeAlias
 
-from linearizability._reasons import marked, sentences
 from linearizability.explanation.explanation import format_state
+from linearizability.fast_check import Contradiction
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
+from linearizability.message import sentences
 from linearizability.model import Model, name_of
 from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.search.step_cache import UnhashableState
 from linearizability.values import name_operation, shorten
+from linearizability.verdict import Basis
 
 PROMISE = (
     "This rests on the promise of the model's reply_version and state_version: every change raises the version, and a "
@@ -31,9 +33,9 @@ class Mismatch(Exception):
     """A hook breaks its promise. The arguments are its name and what it did."""
 
 
-def resting_on_versions(violation: str, *details: str) -> str:
-    """Return the reason for a violation that only the versions show."""
-    return marked(sentences(violation, *details, PROMISE), is_by_versions=True)
+def resting_on_versions(core: tuple[Operation, ...], violation: str, *details: str) -> Contradiction:
+    """Return a violation that only the versions show. Any of its replies may be impossible by itself."""
+    return Contradiction(core, sentences(violation, *details, PROMISE), is_minimal=False, basis=Basis.VERSIONS)
 
 
 class StepFailed(Exception):

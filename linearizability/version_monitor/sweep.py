@@ -296,7 +296,5 @@ class Sweep:
         self.last_needed = max(self.last_needed, *map(by_end, replies))
         first, *others = map(self._hooks.name, replies)
         beside = f" together with {' and '.join(others)}" if others else ""
-        words = resting_on_versions(
-            f"given the other replies, no state that is possible {when} explains {first}{beside}", states
-        )
-        self.contradiction = Contradiction(tuple(sorted((*previous, *replies), key=by_call)), words, is_minimal=False)
+        words = f"given the other replies, no state that is possible {when} explains {first}{beside}"
+        self.contradiction = resting_on_versions(tuple(sorted((*previous, *replies), key=by_call)), words, states)

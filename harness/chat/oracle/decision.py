@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from linearizability import Model, Operation, Verdict
-from linearizability._reasons import suffixed
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.limits import Exhausted, Limits, limits_of
 from linearizability.search.just_in_time import Search
@@ -63,7 +62,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> FastRes
         raise Exhausted(f"the proposed order is wrong ({fault}), which is a bug in the checker")
     if found.method == SEARCH_METHOD:
         path_of(found.requests, found.rules)  # a sweep is its own replay, but a search is not
-    return FastResult(Verdict.VALID, found.method, order, is_replayed=True, warnings=warnings)
+    return FastResult(Verdict.VALID, found.method, order, is_replayed=True, excuses=warnings)
 
 
 def possible_rules(evidence: Evidence) -> tuple[int, ...]:
@@ -204,7 +203,7 @@ def _search(proposal: Proposal, operations: Sequence[Operation], limits: Limits)
         while not search.run(MOVES_PER_TICK):
             stuck.evidence.tick()
     except Exhausted as exhausted:
-        raise Exhausted(suffixed(exhausted.reason, f", with {describe_call(stuck.call)} as the suspect,")) from None
+        raise exhausted.suffixed(f", with {describe_call(stuck.call)} as the suspect,") from None
     return search
 
 

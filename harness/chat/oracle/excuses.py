@@ -21,11 +21,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from linearizability._reasons import sentences
 from linearizability.history import History
 from linearizability.limits import ticking
+from linearizability.message import sentences
 from linearizability.saved_runs.run_format import format_of
-from linearizability.verdict import Result, Verdict, no_verdict_reason, with_progress
+from linearizability.verdict import Cause, Result, Verdict
+from linearizability.wording import EXCUSED, unknown, with_progress
 from telegraft.harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_rejected, is_reuse
 from telegraft.harness.chat.oracle.evidence import Evidence, reports_user_count
 from telegraft.harness.chat.oracle.history_records import Call, call_order
@@ -50,20 +51,12 @@ OLD_REMOVAL = "a reply that is right only if a removal withdrew no invitations, 
 MAX_NAMED_CALLS = 3
 
 
-class ExcuseWarning(str):
-    """A warning about replies that the history alone cannot check. The replay of a run's log removes it."""
-
-
 def unless_excused(result: Result) -> Result:
     """Return an unknown result instead of a valid one that rests on an excuse which no log has confirmed."""
-    has_excuses = any(isinstance(text, ExcuseWarning) for text in result.warnings)
-    if result.verdict is not Verdict.VALID or not has_excuses:
+    if result.verdict is not Verdict.VALID or not result.excuses:
         return result
-
-    fault = "the history is valid only with the excused replies, which it cannot confirm by itself"
-    reason = no_verdict_reason(sentences(fault, f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of its run"))
-    unknown = Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=reason)
-    return with_progress(replace(unknown, warnings=result.warnings))
+    why = sentences(EXCUSED, f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of its run")
+    return with_progress(unknown(replace(result.bare(), warnings=result.warnings), why, Cause.EXCUSES))
 
 
 def is_from_release_without_log(history: History) -> bool:
@@ -85,7 +78,7 @@ def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
         names = ", ".join(map(name_call, sorted(calls, key=call_order)[:MAX_NAMED_CALLS]))
         if len(calls) > MAX_NAMED_CALLS:
             names += f" and {len(calls) - MAX_NAMED_CALLS:,} more"
-        warnings.append(ExcuseWarning(f"excused {excuse} ({names})"))
+        warnings.append(f"excused {excuse} ({names})")
     return tuple(warnings)
 
 

@@ -270,8 +270,8 @@ class Decoder:
             return Call(operation, command, decoded, is_query, operation.outcome is OK)
         except DECODE_ERRORS:
             problem, advice = _diagnose(operation)
-            place = f"operation {operation.index} of process {operation.process}"
-            raise HistoryError(f"{place}: {problem}", advice=advice) from None
+            fault = f"of process {operation.process}: {problem}"
+            raise HistoryError.by(operation.index, fault, advice=advice) from None
 
     def _reply(self, reply: Any) -> spec.Reply:
         """Decode a reply, which may be wrapped in an object under the key ``reply``."""

@@ -22,7 +22,7 @@ from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES, l
 from telegraft.harness.chat.oracle.conflicts import conflicts_of
 from telegraft.harness.chat.oracle.decision import decide, possible_rules
 from telegraft.harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
-from telegraft.harness.chat.oracle.excuses import ExcuseWarning, is_from_release_without_log, unless_excused
+from telegraft.harness.chat.oracle.excuses import is_from_release_without_log, unless_excused
 from telegraft.harness.chat.oracle.explanation import explain_reply
 from telegraft.harness.chat.oracle.history_records import Decoder
 from telegraft.harness.chat.oracle.proposer import propose, revise
@@ -60,16 +60,16 @@ class ChatModel(Model[State]):
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Replay the order that the ids propose. If that fails, search from the end of its forced prefix."""
         decided = decide(operations, tick)
-        if decided.warnings and not self.accepts_excuses:
-            raise Exhausted(f"{'; '.join(decided.warnings)}, which only the log of its run can confirm,")
+        if decided.excuses and not self.accepts_excuses:
+            raise Exhausted(f"{'; '.join(decided.excuses)}, which only the log of its run can confirm,")
         return decided
 
-    def _warnings_if_valid(self, operations: Sequence[Operation], tick: Callable[[], None]) -> tuple[str, ...]:
+    def find_excuses(self, operations: Sequence[Operation], tick: Callable[[], None]) -> tuple[str, ...]:
         """Name the excused replies after a check without ``fast_whole``, whose order may use old rules needlessly."""
         try:
-            return decide(operations, tick).warnings
+            return decide(operations, tick).excuses
         except Exhausted as exhausted:
-            return (ExcuseWarning(f"excused replies, if any, are not named: {exhausted}"),)
+            return (f"excused replies, if any, are not named: {exhausted}",)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too. They can confirm an excuse."""
@@ -122,7 +122,7 @@ class ChatModel(Model[State]):
 
     def explain(self, core: Sequence[Operation]) -> str | None:
         anomaly = _anomaly_around(core)
-        return anomaly.reason if anomaly else None
+        return anomaly.reason.text if anomaly else None
 
     def classify(self, core: Sequence[Operation]) -> str | None:
         anomaly = _anomaly_around(core)

@@ -1,9 +1,10 @@
 """Names the anomalies of a chat history, and describes its calls. Times are seconds on the history's clock."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
-from linearizability._reasons import marked
+from linearizability.message import Message
 from telegraft.harness.chat.oracle.commands import DIRECTORY, actor_of, log_name, name_of
 from telegraft.harness.chat.oracle.history_records import Call, call_order, reply_record
 from telegraft.spec import chat as spec
@@ -53,9 +54,9 @@ class Anomaly(NamedTuple):
         return cls(name, log, f"{text} ({', '.join(map(name_call, distinct))})", distinct)
 
     @property
-    def reason(self) -> str:
+    def reason(self) -> Message:
         summary = f"in {log_name(self.log)}: {self.text}"
-        return marked(f"{self.name} {summary}", without_class=summary)
+        return replace(Message.of(f"{self.name} {summary}"), summary=summary)
 
 
 def entry_name(log: int, seq: int) -> str:

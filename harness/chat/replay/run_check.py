@@ -10,14 +10,14 @@ from typing import Any
 
 import linearizability
 from linearizability import Model, Operation, Result, Verdict
-from linearizability._reasons import marked, sentences, suffixed
 from linearizability.history import History
 from linearizability.limits import Exhausted, Limits
+from linearizability.message import sentences, suffixed
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import count_by_class
 from linearizability.shared_output.formatting import plural
-from linearizability.verdict import no_verdict_reason, reason_of
-from telegraft.harness.chat.oracle.excuses import ExcuseWarning, unless_excused
+from linearizability.wording import NOTHING, Doubt, unknown
+from telegraft.harness.chat.oracle.excuses import unless_excused
 from telegraft.harness.chat.replay.coverage import accepted_counts
 from telegraft.harness.chat.replay.guests import (
     Arrivals,
@@ -37,11 +37,9 @@ ALONE = (
     f"and {LOG_FILE}"
 )
 
-UNKNOWN_INFLUENCE = no_verdict_reason(
-    sentences(
-        "guests connected during the run, and the history does not say what they changed",
-        f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of the finished run",
-    )
+UNKNOWN_INFLUENCE = sentences(
+    "guests connected during the run, and the history does not say what they changed",
+    f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of the finished run",
 )
 
 RESTORE = "Restore the file, or repeat the run"
@@ -74,21 +72,18 @@ def check_run(
         return violation
 
     check = OrderCheck(limits.tick, _fault_intervals(history), guests)
-    undecided = Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0)
-    replayed = _replay(check, folder, run_id, undecided)
+    replayed = _replay(check, folder, run_id, searched.bare())
     if replayed.verdict is not Verdict.VALID:
         return replace(replayed, seconds=limits.elapsed_s())
 
     result = searches.without(check.guest_influence()) if check.guest_writes else searched
     if result.verdict is Verdict.VALID:
-        reason = suffixed(reason_of(result), f"; {replayed.reason}")
-        result = replace(
-            result, reason=marked(reason, not_checked=reason_of(replayed).parts.not_checked), coverage=replayed.coverage
-        )
+        result = result.with_reason(suffixed(result.message, f"; {replayed.reason}"))
+        result = replace(result, not_checked=replayed.not_checked, coverage=replayed.coverage)
 
     # The log has every user and the rules of every write, so its replay has checked what the history had to excuse.
-    result = replace(result, warnings=tuple(text for text in result.warnings if not isinstance(text, ExcuseWarning)))
-    return replace(result, seconds=limits.elapsed_s())
+    warnings = tuple(text for text in result.warnings if text not in result.excuses)
+    return replace(result, warnings=warnings, excuses=(), seconds=limits.elapsed_s())
 
 
 def find_influence(folder: Path, run_id: str, guests: Arrivals, deadline_s: float) -> Influence | None:
@@ -130,14 +125,14 @@ class _Searches:
         if whole.verdict is Verdict.VALID:
             return whole
         if influence is None:
-            return Result(Verdict.UNKNOWN, whole.model, whole.operations, whole.seconds, reason=UNKNOWN_INFLUENCE)
+            return unknown(whole.bare(), UNKNOWN_INFLUENCE)
 
         influence = with_chats_of_closed_users(self.operations, influence)
         operations = uninfluenced(self.operations, influence)
         if operations == list(self.operations):
             return whole
         result = self._search(operations)
-        return replace(result, reason=suffixed(reason_of(result), f" ({influence.describe()})"))
+        return result.with_reason(suffixed(result.message, f" ({influence.describe()})"))
 
     def _search(self, operations: Sequence[Operation], share: float = 1.0) -> Result:
         """Check these operations within a share of the remaining time."""
@@ -152,33 +147,28 @@ class _Searches:
         return share * max(self.deadline_s - self.limits.elapsed_s(), 0)
 
 
-def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) -> Result:
+def _replay(check: OrderCheck, folder: Path, run_id: object, bare: Result) -> Result:
     """Run ``check`` on the request and log files in ``folder``, and return the result.
 
-    ``unknown`` is a result without a verdict, which supplies the remaining fields.
+    ``bare`` is a result without a verdict, which supplies the remaining fields.
     """
     try:
         entries = read_records(folder / LOG_FILE, run_id, EntryRecord)
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
         check.run(entries.records, requests.records, version=requests.version)
     except UnusableFile as error:
-        return replace(unknown, reason=no_verdict_reason(sentences(str(error), RESTORE)))
+        return unknown(bare, sentences(str(error), RESTORE))
     except Exhausted as error:
         advice = "Use `telegraft check` with a longer --deadline"  # a run shows this too, and has no such option
-        cause = suffixed(error.reason, f" in the replay of {LOG_FILE}")
-        return replace(unknown, reason=no_verdict_reason(sentences(cause, advice)))
+        why = sentences(suffixed(error.reason, f" in the replay of {LOG_FILE}"), advice)
+        return unknown(bare, why, Doubt.at_limit(error).cause)
     except Violation as violation:
-        result = replace(
-            unknown,
-            verdict=Verdict.INVALID,
-            reason=str(violation),
-            anomaly=violation.anomaly,
-            evidence=violation.evidence,
-        )
+        invalid = replace(bare, verdict=Verdict.INVALID, anomaly=violation.anomaly, evidence=violation.evidence)
+        result = invalid.with_reason(str(violation))
     else:
         if not check.responses:
-            return replace(unknown, reason=no_verdict_reason(f"nothing to check: {REQUESTS_FILE} has no response"))
-        result = replace(unknown, verdict=Verdict.VALID, reason=_summary(check), coverage=check.coverage.counts)
+            return unknown(bare, f"{NOTHING}{REQUESTS_FILE} has no response")
+        result = _valid(bare, check)
 
     if entries.is_unchanged and requests.is_unchanged:
         return result
@@ -187,20 +177,21 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     changed_file = REQUESTS_FILE if entries.is_unchanged else LOG_FILE
     changed = f"{changed_file} was changed after the run"
     if result.verdict is Verdict.INVALID:
-        return replace(result, reason=suffixed(reason_of(result), f" ({changed})"))
-    return replace(unknown, reason=no_verdict_reason(sentences(changed, RESTORE)))
+        return result.with_reason(suffixed(result.message, f" ({changed})"))
+    return unknown(bare, sentences(changed, RESTORE))
 
 
-def _summary(check: OrderCheck) -> str:
-    """Return a sentence that says how much a successful check covered."""
+def _valid(bare: Result, check: OrderCheck) -> Result:
+    """Return the result of a successful check, which says how much it covered."""
     counts = accepted_counts(check.coverage.counts)
     covered = len([count for count in counts.values() if count])
     files = f" and {plural(len(check.files), 'file')}" if check.files else ""
     text = f"{covered} of the chat's {len(counts)} kinds of request{files} were tested, and follow its rules"
+    result = replace(bare, verdict=Verdict.VALID, reason=text, coverage=check.coverage.counts)
     if not check.guest_writes:
-        return text
+        return result
     left_out = f"{plural(len(check.guest_writes), 'write')} of unrecorded clients"
-    return marked(f"{text} (not checked: {left_out})", not_checked=(left_out,))
+    return replace(result, reason=f"{text} (not checked: {left_out})", not_checked=(left_out,))
 
 
 def _fault_intervals(history: History) -> list[tuple[int, float]]:

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from linearizability.checker import _valid_reason
+from linearizability import PartitionResult, Verdict, wording
+from linearizability import Result as CheckResult
 from telegraft.harness.cli.replay import recorded_result
 from telegraft.harness.report.scope import scope_of
 from telegraft.harness.report.summary import details_text, headline_text, show
@@ -159,7 +160,9 @@ def test_the_scope_claims_only_what_has_a_verdict(name: str, changes: dict[str, 
 
 @pytest.mark.parametrize("dropped", [0, 2])
 def test_a_valid_reason_is_shown_only_if_the_model_has_dropped_operations(dropped: int) -> None:
-    reason = _valid_reason(checked=8, recorded=10, dropped=dropped, partitions=2)
+    parts = (PartitionResult("key", Verdict.VALID, 4, 4, 4, 0),) * 2
+    counts = wording.Counts(given=10, usable=8 + dropped, initial=0, dropped=dropped)
+    reason = wording.valid(CheckResult(Verdict.VALID, "register", 8, 0.0, parts), counts).reason
     lines = screen(recorded("toml-valid", reason=reason, history_reason=reason))
     assert ("could have run one at a time" in lines[1]) == bool(dropped)
 

@@ -10,7 +10,6 @@ from linearizability import models
 from linearizability.checker import check
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import Model
-from linearizability.verdict import reason_of
 from telegraft.harness.message import beginning_with
 from telegraft.harness.simulation.cluster.machines import START_MS
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
@@ -126,7 +125,7 @@ class History:
         if result.verdict == "invalid":
             culprits = result.core or filter(None, [result.offending])
             evidence = tuple(self.calls[operation.index].event(f"#{operation.index} ") for operation in culprits)
-            journal.fail("linearizability", beginning_with(reason_of(result).parts.first, result.reason), evidence)
+            journal.fail("linearizability", beginning_with(result.message.summary, result.reason), evidence)
 
 
 def _operation_of(index: int, call: Call) -> Operation:

@@ -113,7 +113,8 @@ class NodeProgram:
 
     def _arguments(self, word: str, values: Mapping[str, str]) -> list[str]:
         is_list = word in ("$peers", "${peers}") and self.keys.peer_separator.isspace()
-        return substitute(word, values).split() if is_list else [substitute(word, values)]
+        text = substitute(word, values, self.plain_paths)
+        return text.split() if is_list else [text]
 
     def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
         """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
@@ -123,7 +124,7 @@ class NodeProgram:
 
     def expand(self, text: str, site: Site) -> str:
         """Replace the variables of a node."""
-        return substitute(text, self._variables(site))
+        return substitute(text, self._variables(site), self.plain_paths)
 
     def expand_path(self, path: str, site: Site) -> str:
         """The same for a path that no program reads, and which therefore names the real folders."""
@@ -135,7 +136,7 @@ class NodeProgram:
         line: list[str] = []
         for word in words:
             unset = {name: value for name, value in values.items() if not sets_variable(word, name)}
-            line.append(substitute(word, unset))
+            line.append(substitute(word, unset, self.plain_paths))
         return [self.local(line[0]), *line[1:]]
 
     def invocation(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> Invocation:
@@ -154,7 +155,8 @@ class NodeProgram:
         """``spell`` gives the text of a path, instead of its plain one."""
         spell = spell or self.plain_paths.of
         here = {"here": spell(self.folder)}
-        peers = [substitute(self.keys.peer, self._peer_variables(peer) | here) for peer in site.sites.values()]
+        of_peers = [self._peer_variables(peer) | here for peer in site.sites.values()]
+        peers = [substitute(self.keys.peer, values, self.plain_paths) for values in of_peers]
         steps = {STEPS: spell(steps_file(site))} if STEPS in self.variables else {}
         return self._peer_variables(site) | here | steps | {"peers": self.keys.peer_separator.join(peers)}
 

@@ -8,17 +8,10 @@ does not follow links back, so each folder above that link stands for a real one
 import re
 import shutil
 import tempfile
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 SPECIAL = re.compile(r"[^\w@%+=:,./~-]")
-
-
-class LinkedPath(str):
-    """A path through a link. ``above(2)`` is the text for the real folder two levels up."""
-
-    above: Callable[[int], str]
 
 
 class PlainPaths:
@@ -28,6 +21,7 @@ class PlainPaths:
         self.root: Path | None = None  # created with the first link
         self.links: dict[Path, Path] = {}  # the real folder of each
         self.stand_ins: dict[Path, Path] = {}  # the same for the folders above them
+        self.linked: dict[str, Path] = {}  # the real path of each text that leads through a link
 
     def of(self, path: Path) -> str:
         """Return the text for an absolute path in a command. Raises ``OSError``."""
@@ -36,9 +30,14 @@ class PlainPaths:
             return str(path)
 
         link = next((link for link, target in self.links.items() if target == folder), None) or self._link(folder)
-        linked = LinkedPath(f"{link}/" if path == folder else link / path.relative_to(folder))  # find needs that slash
-        linked.above = lambda levels: self.of(path.parents[min(levels, len(path.parents)) - 1])
-        return linked
+        text = f"{link}/" if path == folder else str(link / path.relative_to(folder))  # find needs that slash
+        self.linked[text] = path
+        return text
+
+    def above(self, text: str, levels: int) -> str:
+        """Return the text for the real folder that many levels above a ``linked`` one."""
+        parents = self.linked[text].parents
+        return self.of(parents[min(levels, len(parents)) - 1])
 
     def _link(self, target: Path) -> Path:
         if self.root is None:

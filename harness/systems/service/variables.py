@@ -10,7 +10,7 @@ parameter with the node's number, and a backslash belongs to the shell. No shell
 import re
 from collections.abc import Collection, Mapping
 
-from telegraft.harness.systems.service.plain_paths import LinkedPath
+from telegraft.harness.systems.service.plain_paths import PlainPaths
 
 STEPS = "steps"
 
@@ -60,15 +60,15 @@ _REFERENCE = re.compile(rf"\$(\w+)|\$\{{(\w+)\}}|{re.escape(DOLLAR)}(?=(\w+)|\{{
 _WITH_PARENTS = re.compile(rf"(?:{_REFERENCE.pattern})(?P<parents>(?:/\.\.(?![\w.-]))*)")
 
 
-def substitute(text: str, values: Mapping[str, str]) -> str:
+def substitute(text: str, values: Mapping[str, str], paths: PlainPaths | None = None) -> str:
     """Replace the variables that have a value, and the escapes. The result must not be substituted again."""
 
     def replacement(match: re.Match[str]) -> str:
         if escaped := match[3] or match[4]:
             return "$" if escaped in NAMES or escaped in values else DOLLAR
         value = values.get(match[1] or match[2])
-        if isinstance(value, LinkedPath) and match["parents"]:
-            return value.above(match["parents"].count("/"))
+        if paths and value in paths.linked and match["parents"]:
+            return paths.above(value, match["parents"].count("/"))
         return match[0] if value is None else value + match["parents"]
 
     return _WITH_PARENTS.sub(replacement, text)

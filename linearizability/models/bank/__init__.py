@@ -169,5 +169,5 @@ def _balances_read(op: Operation) -> Balances:
     """Return the nonzero balances that a read reports."""
     output = op.output
     if not isinstance(output, MAP_TYPES) or not all(type(as_integer(balance)) is int for balance in output.values()):
-        raise HistoryError(f"operation {op.index} read {literal(output)}", advice="Give the balance of each account")
+        raise HistoryError.by(op.index, f"read {literal(output)}", advice="Give the balance of each account")
     return frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)

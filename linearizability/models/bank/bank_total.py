@@ -11,9 +11,9 @@ violation whichever is right, so the choice of that read only decides which of t
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability._reasons import holds, sentences, violated
 from linearizability.fast_check import Contradiction, Monitor
 from linearizability.formats.fields import FINAL_READ
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end, rewrite
@@ -22,10 +22,11 @@ from linearizability.model import INITIAL, Model, outcome_suffix
 from linearizability.models.bank.balances import Money, format_money, parse_balances, parse_money
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request
-from linearizability.vacuity import NO_READ, NO_UPDATE_TRIED, NOTHING
+from linearizability.vacuity import NO_READ, NO_UPDATE_TRIED
 from linearizability.values import field_name, literal, shorten
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
+from linearizability.verdict import AnomalyExample, Decision
+from linearizability.wording import NOTHING, holds, no_decision, refuted
 
 TRANSFER = "transfer"
 OPERATIONS = (TRANSFER, "read", FINAL_READ)
@@ -127,23 +128,15 @@ class BankTotal(Model[None]):
 
         first = next(iter(firsts.values()))
         extent = audit.describe_totals(reads) if first.anomaly == WRONG_TOTAL and len(reads) > 2 else ""
-        return Decision(
-            Verdict.INVALID,
-            violated(self.guarantee, reason_of(first), extent),
-            core=first.core,
-            core_is_minimal=len(first.core) == 1,
-            anomaly=first.anomaly,
-            offending=offending,
-            counts=dict(counts),
-            examples=tuple(firsts.values()),
-        )
+        decision = refuted(self.guarantee, first, counts, extent)
+        return replace(decision, offending=offending, examples=tuple(firsts.values()))
 
     def _confirmation(self, audit: _Audit, reads: Sequence[_Snapshot]) -> Decision:
         total = format_money(audit.reference.total)
         proof = f"every read shows a total of {total} and no negative balance"
         warning = f"no read precedes the transfers, so the bank may not have begun with {total}. Give --initial TOTAL"
         warnings = () if audit.is_opening(audit.reference) else (warning,)
-        return Decision(Verdict.VALID, holds(self.guarantee, proof, f"Reads: {len(reads):,}"), warnings=warnings)
+        return holds(self.guarantee, proof, f"Reads: {len(reads):,}", warnings=warnings)
 
     def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
         """Name the accounts with strings. Jepsen uses numbers, which cannot be the keys of a JSON object."""
@@ -266,14 +259,11 @@ def _vacuity(snapshots: Sequence[_Snapshot], transfers: Sequence[_Transfer]) -> 
     states = (snapshot.funded for snapshot in snapshots if snapshot.balances)
     first = next(states, None)
     if not first:
-        return Decision(
-            Verdict.UNKNOWN, sentences(f"{NOTHING}no read shows any money", "Fund the accounts before the test")
-        )
+        return no_decision(f"{NOTHING}no read shows any money", "Fund the accounts before the test")
     if not transfers:
         return NO_UPDATE_TRIED
     if all(state == first for state in states):
-        reason = sentences(f"{NOTHING}no read shows a change in any balance", "Check that the transfers take effect")
-        return Decision(Verdict.UNKNOWN, reason)
+        return no_decision(f"{NOTHING}no read shows a change in any balance", "Check that the transfers take effect")
     return None
 
 
@@ -304,7 +294,7 @@ def _snapshot(op: Operation) -> _Snapshot:
     try:
         balances = parse_balances(op.output)
     except ValueError as error:
-        fault = f"operation {op.index} read {shorten(literal(op.output))}: {error}"
-        raise HistoryError(fault, advice="Give an object with the balance of each account") from None
+        fault = f"read {shorten(literal(op.output))}: {error}"
+        raise HistoryError.by(op.index, fault, advice="Give an object with the balance of each account") from None
     total = sum(balance or 0 for balance in balances.values())
     return _Snapshot(op, {field_name(account): balance for account, balance in balances.items()}, total)

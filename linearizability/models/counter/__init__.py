@@ -141,8 +141,9 @@ def _require_null_support(model: Counter, read: Operation) -> None:
     with suppress(TypeError):
         if list(model.step(model.init(), read.input, None)):
             return
-    raise HistoryError(
-        f"operation {read.index} read null, which {type(model).__name__} does not allow even in its initial state",
+    raise HistoryError.by(
+        read.index,
+        f"read null, which {type(model).__name__} does not allow even in its initial state",
         advice="Record an integer, or accept None in the model's step",
     )
 
@@ -175,15 +176,16 @@ def normalize(op: Operation) -> Operation:
     if f == "add":
         value = 1 if value is None else as_integer(value)
         if not _is_integer(value):
-            raise HistoryError(f"operation {op.index} adds {literal(value)}", advice="Amounts are integers")
+            raise HistoryError.by(op.index, f"adds {literal(value)}", advice="Amounts are integers")
         if not _is_integer(output):
             require_acknowledgment(op, op.input[1])
     else:
         f = "read"
         value = None
         if output is not UNKNOWN and output is not None and not _is_integer(output):
-            raise HistoryError(
-                f"operation {op.index} read {literal(op.output)}",
+            raise HistoryError.by(
+                op.index,
+                f"read {literal(op.output)}",
                 advice="A counter's value is an integer, or null before the first add",
             )
     return rewrite(op, (f, value), output)

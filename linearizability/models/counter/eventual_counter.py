@@ -21,7 +21,6 @@ from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
-from linearizability._reasons import holds, sentences, violated
 from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, Operation, by_end
 from linearizability.limits import ticking
@@ -40,7 +39,8 @@ from linearizability.models.final_reads import (
 )
 from linearizability.vacuity import require
 from linearizability.values import literal, shorten
-from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
+from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.wording import holds, no_decision, refuted
 
 UNDERCOUNT = "undercount"
 OVERCOUNT = "overcount"
@@ -110,24 +110,15 @@ class EventualCounter(Counter):
         for miscount in wrong:
             firsts.setdefault(miscount.anomaly, miscount)
         examples = tuple(_example(history, miscount) for miscount in firsts.values())
-        anomaly, read, _ = wrong[0]
-        return Decision(
-            Verdict.INVALID,
-            violated(self.guarantee, reason_of(examples[0])),
-            core=(read,),
-            anomaly=anomaly,
-            offending=read,
-            counts=dict(Counts(miscount.anomaly for miscount in wrong)),
-            core_is_minimal=False,
-            examples=examples,
-        )
+        decision = refuted(self.guarantee, examples[0], Counts(miscount.anomaly for miscount in wrong))
+        return replace(decision, offending=examples[0].core[0], core_is_minimal=False, examples=examples)
 
     def _missing_evidence(
         self, history: AddsAndReads, adds: _Adds, undecided: Sequence[Operation], tick: Callable[[], None]
     ) -> Decision | None:
         """Return the unknown verdict for a history without a wrong read, or None if it is valid."""
         if undecided:
-            return Decision(Verdict.UNKNOWN, _too_many_sums(undecided[0]))
+            return _too_many_sums(undecided[0])
 
         is_seen = any((read.output or 0) != adds.initial for read in history.reads)
         has_only_initial = history.has_only_initial_value()
@@ -137,9 +128,9 @@ class EventualCounter(Counter):
             return require(has_update=has_update, has_read=has_read, tried_update=bool(history.adds))
 
         if not adds.are_all_read(history, tick):
-            return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
+            return no_decision(NO_FINAL_READ)
         if not adds.are_fresh(history.beside_last_read(), tick):
-            return Decision(Verdict.UNKNOWN, NOT_CONVERGED)
+            return no_decision(NOT_CONVERGED)
         return None
 
     def _confirmation(self, history: AddsAndReads, stale: int) -> Decision:
@@ -151,8 +142,7 @@ class EventualCounter(Counter):
                 "explain that, but the nodes were not seen to converge",
             )
         summary = f"Reads: {len(history.reads):,}, of which {stale:,} stale"
-        reason = holds(self.guarantee, "every read is within its bounds", summary)
-        return Decision(Verdict.VALID, reason, warnings=warnings)
+        return holds(self.guarantee, "every read is within its bounds", summary, warnings=warnings)
 
 
 class CounterBounds(EventualCounter):
@@ -168,8 +158,8 @@ def _example(history: AddsAndReads, miscount: _Miscount) -> AnomalyExample:
     return AnomalyExample(anomaly, sentence, (read,))
 
 
-def _too_many_sums(read: Operation) -> str:
-    return sentences(
+def _too_many_sums(read: Operation) -> Decision:
+    return no_decision(
         f"operation {read.index} of process {read.process} read {read.output}, and the unanswered and concurrent adds "
         "have too many different sums to tell whether that is one of them",
         "Use smaller amounts",

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability._reasons import holds, sentences, violated
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
@@ -29,7 +28,8 @@ from linearizability.models.kafka.operations import (
 from linearizability.models.kafka.order import check_poll_order, check_send_order
 from linearizability.vacuity import require
 from linearizability.values import literal
-from linearizability.verdict import Decision, Verdict, reason_of
+from linearizability.verdict import Decision
+from linearizability.wording import holds, no_decision, refuted
 
 
 class Kafka(Model[None]):
@@ -79,16 +79,8 @@ class Kafka(Model[None]):
 
     def _violation(self, found: Anomalies, forbidden: Sequence[str]) -> Decision:
         first = found.forbidden[forbidden[0]]
-        return Decision(
-            Verdict.INVALID,
-            violated(self.guarantee, reason_of(first)),
-            core=first.core,
-            core_is_minimal=len(first.core) == 1,
-            anomaly=first.anomaly,
-            offending=max(first.core, key=lambda op: op.ret or 0),
-            counts={anomaly: found.counts[anomaly] for anomaly in forbidden},
-            cycle=first.cycle,
-        )
+        decision = refuted(self.guarantee, first, {anomaly: found.counts[anomaly] for anomaly in forbidden})
+        return replace(decision, offending=max(first.core, key=lambda op: op.ret or 0))
 
     def _confirm(self, delivery: Delivery) -> Decision:
         """Decide a history without forbidden anomalies."""
@@ -96,13 +88,10 @@ class Kafka(Model[None]):
         if vacuous := require(has_update=bool(delivery.committed), has_read=delivery.polled > 0):
             return vacuous
 
-        reason = holds(
-            self.guarantee,
-            "the polls agree with the sends, and leave out no earlier message",
-            f"Messages: {acknowledged:,} acknowledged, {delivery.polled:,} polled",
-        )
+        summary = f"Messages: {acknowledged:,} acknowledged, {delivery.polled:,} polled"
+        valid = holds(self.guarantee, "the polls agree with the sends, and leave out no earlier message", summary)
         if not delivery.unconfirmed:
-            return Decision(Verdict.VALID, reason)
+            return valid
 
         if all(send.op.outcome is OK for send in delivery.unconfirmed):
             total = f"{acknowledged:,} acknowledged"
@@ -110,17 +99,16 @@ class Kafka(Model[None]):
             total = f"{len(delivery.committed):,} committed"
         unpolled = f"nobody polled {len(delivery.unconfirmed):,} of {total} messages"
         if delivery.began_final_polls:
-            reason = sentences(
+            return no_decision(
                 f"{unpolled}, which may be lost: the final polls were not answered, or ended before they reached them",
                 "Poll until nothing is left",
             )
-            return Decision(Verdict.UNKNOWN, reason)
         advice = "To check them, assign every key after the last send, and poll until nothing is left"
         if delivery.late_poll is not None:
             late = f"operation {delivery.late_poll.index} polled after the last send to one of their keys"
-            return Decision(Verdict.UNKNOWN, sentences(f"{unpolled}, which may be lost or late: {late}", advice))
+            return no_decision(f"{unpolled}, which may be lost or late: {late}", advice)
         warning = f"{unpolled}, and no poll asked for them after the last send to their keys. {advice}"
-        return Decision(Verdict.VALID, reason, warnings=(warning,))
+        return replace(valid, warnings=(warning,))
 
 
 def _unread_results(calls: Sequence[Call]) -> Decision | None:
@@ -132,4 +120,4 @@ def _unread_results(calls: Sequence[Call]) -> Decision | None:
         f"the value of {len(unread):,} of the info and fail records does not fit its request, first in operation "
         f"{unread[0].index}"
     )
-    return Decision(Verdict.UNKNOWN, sentences(fault, EXPECTED_REPLY))
+    return no_decision(fault, EXPECTED_REPLY)

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from linearizability.history import Operation, by_call, by_end
+from linearizability.message import Text
 from linearizability.models.kafka.operations import Entry
 from linearizability.values import literal, shorten
 from linearizability.verdict import AnomalyExample, Dependency
@@ -54,15 +55,16 @@ class Anomalies:
         self.allowed: dict[str, AnomalyExample] = {}
 
     def report(
-        self, anomaly: str, sentence: str, operations: Iterable[Operation], cycle: tuple[Dependency, ...] = ()
+        self, anomaly: str, sentence: Text, operations: Iterable[Operation], cycle: tuple[Dependency, ...] = ()
     ) -> None:
         self.counts[anomaly] += 1
-        example = AnomalyExample(anomaly, sentence, _core(operations), cycle)
+        example = AnomalyExample(anomaly, "", _core(operations), cycle).with_sentence(sentence)
         self.forbidden[anomaly] = min(self.forbidden.get(anomaly, example), example, key=proven_at)
 
-    def allow(self, anomaly: str, sentence: str, operations: Iterable[Operation]) -> None:
+    def allow(self, anomaly: str, sentence: Text, operations: Iterable[Operation]) -> None:
         if anomaly not in self.allowed:
-            self.allowed[anomaly] = AnomalyExample(anomaly, sentence, _core(operations), is_allowed=True)
+            example = AnomalyExample(anomaly, "", _core(operations), is_allowed=True)
+            self.allowed[anomaly] = example.with_sentence(sentence)
 
 
 def proven_at(example: AnomalyExample) -> tuple[int, int]:

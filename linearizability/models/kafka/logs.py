@@ -13,9 +13,9 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from typing import TypeAlias
 
-from linearizability._reasons import sentences
 from linearizability.history import FAIL, OK, HistoryError, Operation
 from linearizability.limits import ticking
+from linearizability.message import Text, sentences
 from linearizability.models.kafka.anomalies import (
     ABORTED_READ,
     CIRCULAR_READS,
@@ -62,7 +62,7 @@ class Logs:
         known = self._by_message.get(entry.id)
         return entry if known is None else entry._replace(offset=known.offset)
 
-    def report_committed(self, anomaly: str, sentence: str, entries: Sequence[Entry], *others: Operation) -> None:
+    def report_committed(self, anomaly: str, sentence: Text, entries: Sequence[Entry], *others: Operation) -> None:
         """Report an anomaly that rests on ``entries``, with the proof that each sender of unknown outcome committed."""
         operations = [*(entry.op for entry in entries), *others]
         senders = {entry.op.index for entry in entries if self.sends.get(entry.id) is entry}
@@ -81,8 +81,9 @@ class Logs:
                     continue
                 if first.op.outcome is not FAIL:
                     message = describe_message(entry)
-                    raise HistoryError(
-                        f"operation {entry.op.index} sends {message}, as operation {first.op.index} did",
+                    raise HistoryError.by(
+                        entry.op.index,
+                        f"sends {message}, as operation {first.op.index} did",
                         advice="Send each message to a key only once, so that a poll shows which send it saw",
                     )
                 self.sends[entry.id] = entry  # a retry of a send that had no effect

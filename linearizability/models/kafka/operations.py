@@ -106,8 +106,7 @@ def _rebalanced_keys(op: Operation, events: Any) -> frozenset[str]:
         if len(named) == len(events) and all(keys is None or _is_collection(keys) for keys in named):
             return frozenset(field_name(key) for keys in named for key in keys or ())
 
-    fault = f"operation {op.index}: invalid {REBALANCE_LOG} {shorten(literal(events))}"
-    raise HistoryError(fault, advice=EXPECTED_REBALANCES)
+    raise HistoryError.at(op.index, f"invalid {REBALANCE_LOG} {shorten(literal(events))}", advice=EXPECTED_REBALANCES)
 
 
 def _parse_steps(op: Operation, steps: Any) -> Call:
@@ -189,7 +188,5 @@ def _entry(op: Operation, key: str, pair: Any) -> Entry:
 
 
 def _invalid_reply(op: Operation, part: Any) -> HistoryError:
-    fault = (
-        f"operation {op.index}: the reply to {op.input[0]} has {shorten(literal(part))}, which does not fit its request"
-    )
-    return HistoryError(fault, advice=EXPECTED_REPLY)
+    fault = f"the reply to {op.input[0]} has {shorten(literal(part))}, which does not fit its request"
+    return HistoryError.at(op.index, fault, advice=EXPECTED_REPLY)

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from linearizability._reasons import sentences
 from linearizability.history import FAIL, OK, Process
 from linearizability.limits import ticking
+from linearizability.message import sentences
 from linearizability.models.kafka.anomalies import (
     INTERNAL,
     NONMONOTONIC_POLL,

@@ -238,8 +238,9 @@ def _validate(op: Operation) -> None:
         is_valid = _is_valid_read(input[0], input[1], output)
 
     if not is_valid:
-        raise HistoryError(
-            f"operation {op.index}: {literal(input)} with the reply {literal(output)} is not supported by this model",
+        raise HistoryError.at(
+            op.index,
+            f"{literal(input)} with the reply {literal(output)} is not supported by this model",
             advice=f"Expected {', '.join(NAMES)}; users and ids are strings. The first three have the value "
             '[user, id], and return a position or {"refused": length}',
         )

@@ -12,7 +12,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from linearizability._reasons import prefixed
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, by_call, by_end, rewrite
 from linearizability.log.check import check_log
@@ -21,6 +20,7 @@ from linearizability.log.length_monitor import LengthBounds, LogLengths
 from linearizability.log.multi_log import Chain, Statement, order_of
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
 from linearizability.log.solver import Solution, solve
+from linearizability.message import prefixed
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs
 from linearizability.subclass_overrides import built_in
@@ -213,18 +213,17 @@ def _validate(op: Operation) -> None:
     output = op.output
     if isinstance(input, tuple) and len(input) == 2 and input[0] == "sizes":
         if not _is_valid_sizes(input[1], output):
-            raise HistoryError(
-                f"operation {op.index}: sizes {literal(input[1])} has the reply {literal(output)}",
+            raise HistoryError.at(
+                op.index,
+                f"sizes {literal(input[1])} has the reply {literal(output)}",
                 advice="Give a list of names, and as the reply an object with the length of each",
             )
         return
 
     if not isinstance(input, tuple) or len(input) != 2 or not isinstance(input[1], list | tuple) or len(input[1]) != 2:
-        raise HistoryError(
-            f"operation {op.index}: {literal(input)}", advice="Give the value [name of the log, value], or sizes"
-        )
+        raise HistoryError.at(op.index, f"{literal(input)}", advice="Give the value [name of the log, value], or sizes")
     if not isinstance(input[1][0], str):
-        raise HistoryError(f"operation {op.index}: invalid log name {literal(input[1][0])}", advice="Names are strings")
+        raise HistoryError.at(op.index, f"invalid log name {literal(input[1][0])}", advice="Names are strings")
     validate(rewrite(op, (input[0], input[1][1]), output))
 
 

@@ -217,7 +217,7 @@ def _validate(op: Operation) -> None:
     input = op.input
     output = op.output
     if not isinstance(input, tuple) or len(input) != 2 or input[0] not in ("append", "read"):
-        raise HistoryError(f"operation {op.index} is not supported by a sparse log", advice="Expected append and read")
+        raise HistoryError.by(op.index, "is not supported by a sparse log", advice="Expected append and read")
 
     f, value = input
     if f == "append":
@@ -225,8 +225,9 @@ def _validate(op: Operation) -> None:
     else:
         is_valid = _is_read_request(value) and _is_read_reply(output)
     if not is_valid:
-        raise HistoryError(
-            f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",
+        raise HistoryError.at(
+            op.index,
+            f"{f} {literal(value)} has the reply {literal(output)}",
             advice='An append returns a position or null. A read takes null or {"from": k, "limit": l}, and '
             "returns pairs [position, message], optionally with as_of",
         )

@@ -17,10 +17,10 @@ slow, ``recent_values_monitor`` looks for a violation. ``bounded_queue`` models 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability._reasons import sentences
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.limits import Exhausted
+from linearizability.message import sentences
 from linearizability.model import WHOLE, Model, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
@@ -118,9 +118,8 @@ class Collection[State: Hashable](Model[State]):
         output = None
         if f == self.puts:
             if value is None:
-                raise HistoryError(
-                    f"operation {op.index}: {f} has no value",
-                    advice="Null is reserved as the reply of an empty collection",
+                raise HistoryError.at(
+                    op.index, f"{f} has no value", advice="Null is reserved as the reply of an empty collection"
                 )
             require_acknowledgment(op, value)
             value = as_value(value)
@@ -134,7 +133,7 @@ class Collection[State: Hashable](Model[State]):
     def _normalize_drain(self, op: Operation) -> Operation:
         if overrides_rules(self):
             advice = f"Record each {self.takes} by itself"
-            raise HistoryError(f"operation {op.index}: a model with rules of its own cannot drain", advice=advice)
+            raise HistoryError.at(op.index, "a model with rules of its own cannot drain", advice=advice)
         if op.output is UNKNOWN or op.outcome is not OK:
             return rewrite(op, (DRAIN, None), UNKNOWN)
 
@@ -142,8 +141,9 @@ class Collection[State: Hashable](Model[State]):
         if isinstance(values, set | frozenset) and not self.has_order:
             values = sorted_for_display(values)
         if not isinstance(values, list | tuple) or any(value is None for value in values):
-            raise HistoryError(
-                f"operation {op.index}: drain returned {shorten(literal(op.output))}",
+            raise HistoryError.at(
+                op.index,
+                f"drain returned {shorten(literal(op.output))}",
                 advice="Record the list of the values that it removed, in that order and without null",
             )
         if not values:
@@ -291,8 +291,9 @@ class PriorityQueue(UnorderedQueue):
                     else:
                         kinds.add(type(rank))
                     if not kinds <= {str} and not kinds <= {float}:
-                        raise HistoryError(
-                            f"operation {op.index} enqueues {literal(op.input[1])}, whose priority cannot be compared",
+                        raise HistoryError.by(
+                            op.index,
+                            f"enqueues {literal(op.input[1])}, whose priority cannot be compared",
                             advice="Give values, or lists that begin with the priority: all numbers, or all strings",
                         )
         return parts

@@ -65,9 +65,7 @@ class BoundedQueue(Collection[BoundedState]):
     def _normalize(self, op: Operation) -> Operation:
         if isinstance(op.input, tuple) and len(op.input) == 2 and op.input[0] == "capacity":
             if op.output is not UNKNOWN and type(as_integer(op.output)) is not int:
-                raise HistoryError(
-                    f"operation {op.index}: the capacity was {literal(op.output)}", advice="Give a number"
-                )
+                raise HistoryError.at(op.index, f"the capacity was {literal(op.output)}", advice="Give a number")
             return replace(op, input=("capacity", None), output=as_integer(op.output))
         if op.output is False and op.input[0] == self.puts:
             return replace(super()._normalize(replace(op, output=None)), input=("full", None))

@@ -17,12 +17,11 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from linearizability._reasons import prefixed
-from linearizability.explanation.explanation import explain_violation
-from linearizability.explanation.finding import Violation
+from linearizability.explanation.explanation import Violation, explain_violation
 from linearizability.fast_check import Contradiction, FastResult, decided
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits, ticking
+from linearizability.message import prefixed
 from linearizability.model import Model
 from linearizability.search import DEFAULT_ENGINE, find_engine
 from linearizability.search.witness import replay_error

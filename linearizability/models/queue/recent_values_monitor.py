@@ -11,8 +11,7 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Any
 
-from linearizability.explanation.explanation import explain_violation
-from linearizability.explanation.finding import Violation
+from linearizability.explanation.explanation import Violation, explain_violation
 from linearizability.fast_check import Contradiction, decided
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits

@@ -218,6 +218,5 @@ def require_cas_reply(op: Operation, sent: Any) -> None:
 def parse_cas(value: Any, index: int | None = None) -> tuple[Any, Any]:
     """Return the (old, new) of a compare-and-set. Raise ``HistoryError`` if the value is not a pair."""
     if not isinstance(value, (tuple, list)) or len(value) != 2:
-        where = "" if index is None else f"operation {index}: "
-        raise HistoryError(f"{where}a cas has the value {literal(value)}", advice="Give it the pair [old, new]")
+        raise HistoryError.at(index, f"a cas has the value {literal(value)}", advice="Give it the pair [old, new]")
     return value[0], value[1]

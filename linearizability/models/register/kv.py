@@ -156,15 +156,12 @@ def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any], Any]:
     if f == "get":
         output = "" if op.output is None else op.output
         if output is not UNKNOWN and not isinstance(output, str):
-            raise HistoryError(f"operation {op.index} got {literal(output)}", advice=ONLY_STRINGS)
+            raise HistoryError.by(op.index, f"got {literal(output)}", advice=ONLY_STRINGS)
         return as_key(key), (f, None), output
     if f == "cas":
         written = parse_cas(written, op.index)
     if not (all(isinstance(one, str) for one in written) if f == "cas" else isinstance(written, str)):
-        raise HistoryError(
-            f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
-            advice=ONLY_STRINGS,
-        )
+        raise HistoryError.at(op.index, f"{f} of key {literal(key)} writes {literal(written)}", advice=ONLY_STRINGS)
     if f == "cas":
         require_cas_reply(op, written)
     elif op.output is not None and not is_acknowledgment(op.output, written):

@@ -184,12 +184,10 @@ def normalize(op: Operation) -> Operation:
             output = frozenset()
         elif output is not UNKNOWN:
             if not isinstance(output, list | tuple | set | frozenset):
-                raise HistoryError(f"operation {op.index} read {literal(output)}", advice="A read's output is a list")
+                raise HistoryError.by(op.index, f"read {literal(output)}", advice="A read's output is a list")
             output = _elements(output)
     elif f == "contains" and output is not UNKNOWN and not isinstance(output, bool):
-        raise HistoryError(
-            f"operation {op.index} found {literal(output)}", advice="The output of contains is true or false"
-        )
+        raise HistoryError.by(op.index, f"found {literal(output)}", advice="The output of contains is true or false")
     elif f in NO_OP_UPDATES and output is False:
         output = f == "add"  # an add that changed nothing found the element; such a removal did not
         f = NO_OP_UPDATES[f]

@@ -17,7 +17,6 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability._reasons import holds, sentences, violated
 from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, Operation, by_call, by_end
 from linearizability.limits import ITEMS_PER_TICK, ticking
@@ -37,7 +36,8 @@ from linearizability.models.set import BROADCAST, Elements, Set, normalize
 from linearizability.models.set.wrong_elements import Repeated
 from linearizability.vacuity import require
 from linearizability.values import literal, reference, shorten, sorted_for_display
-from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
+from linearizability.verdict import AnomalyExample, Decision
+from linearizability.wording import holds, no_decision, refuted
 
 ADDS = ("add", BROADCAST)
 
@@ -94,14 +94,14 @@ class EventualSet(Set):
         elif vacuous := require(has_update=_has_effective_add(history, stable), tried_update=bool(history.adds)):
             return vacuous
         elif not _are_all_read(history, tick):
-            return Decision(Verdict.UNKNOWN, sentences(NO_FINAL_READ, summary))
+            return no_decision(NO_FINAL_READ, summary)
         elif _absences(history, history.beside_last_read(), tick):
-            return Decision(Verdict.UNKNOWN, sentences(NOT_CONVERGED, summary))
+            return no_decision(NOT_CONVERGED, summary)
         elif silent := history.silent_nodes():
             return silent
         else:
-            reason = holds(self.guarantee, "the final reads have every acknowledged element", summary)
-            decision = Decision(Verdict.VALID, reason, warnings=history.coverage_warnings())
+            proof = "the final reads have every acknowledged element"
+            decision = holds(self.guarantee, proof, summary, warnings=history.coverage_warnings())
 
         allowed = tuple(_example(min(group, key=_by_read), is_allowed=True) for group in (stale, repeated) if group)
         return replace(
@@ -118,17 +118,9 @@ class EventualSet(Set):
             _example(min((violation for violation in violations if violation.anomaly == anomaly), key=_by_read))
             for anomaly in counts
         )
-        return Decision(
-            Verdict.INVALID,
-            violated(self.guarantee, reason_of(examples[0]), summary),
-            core=examples[0].core,
-            core_is_minimal=len(examples[0].core) == 1,
-            anomaly=first.anomaly,
-            offending=first.read,
-            counts=counts,
-            warnings=(ONLY_DUPLICATES,) if counts.keys() == {DUPLICATE} else (),
-            examples=examples,
-        )
+        warnings = (ONLY_DUPLICATES,) if counts.keys() == {DUPLICATE} else ()
+        decision = refuted(self.guarantee, examples[0], counts, summary)
+        return replace(decision, offending=first.read, warnings=warnings, examples=examples)
 
 
 def _by_read(violation: _Violation) -> tuple[Any, ...]:

@@ -18,7 +18,6 @@ from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
-from linearizability._reasons import marked
 from linearizability.fast_check import FastResult
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import ticking
@@ -34,6 +33,7 @@ from linearizability.models.intervals import (
 )
 from linearizability.models.set.wrong_elements import Repeated, lacks, missed_add, shows
 from linearizability.values import literal, shorten, sorted_for_display
+from linearizability.verdict import Basis
 
 METHOD = "grow-only-set"
 
@@ -54,14 +54,11 @@ Level = tuple[list[Operation], list[Operation]]
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if an element is removed, looked up, or added twice."""
-    return run_check(METHOD, operations, lambda some: _with_mark(decide(some, tick)), is_read)
+    return run_check(METHOD, operations, lambda some: _with_basis(decide(some, tick)), is_read)
 
 
-def _with_mark(decision: list[Operation] | Refutation | None) -> list[Operation] | Refutation | None:
-    """Note that the reason of a refutation names its element."""
-    if isinstance(decision, Refutation):
-        return replace(decision, reason=marked(decision.reason, names_value=True))
-    return decision
+def _with_basis(decision: list[Operation] | Refutation | None) -> list[Operation] | Refutation | None:
+    return replace(decision, basis=Basis.ELEMENT) if isinstance(decision, Refutation) else decision
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:

@@ -6,14 +6,13 @@ and no opposite update can come between the two.
 
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
-from linearizability._reasons import marked, sentences
 from linearizability.history import OK, Operation, by_end
+from linearizability.message import sentences
 from linearizability.models.intervals import end, is_informative, is_read
 from linearizability.values import is_initial, literal, shorten, sorted_for_display
-from linearizability.verdict import Result, reason_of
+from linearizability.verdict import Basis, Result
 
 MAX_EVIDENT_ELEMENTS = 8
 """In a read of at most this many elements, the wrong one is easy to see."""
@@ -44,17 +43,15 @@ def missed_add(read: Operation, add: Operation) -> str:
 
 def with_wrong_element(result: Result) -> Result:
     """Begin the reason of an invalid result with the wrong element, if it is about a long read and names none."""
-    reason = reason_of(result)
     blamed = max(filter(is_informative, result.core), key=by_end, default=None)
-    if blamed is None or not is_read(blamed) or reason.parts.names_value:
+    if blamed is None or not is_read(blamed) or result.basis is Basis.ELEMENT:
         return result
     if len(blamed.output) <= MAX_EVIDENT_ELEMENTS or not result.invalid_partition:
         return result
     sentence = _wrong_element(result.invalid_partition, blamed)
     if not sentence:
         return result
-    joined = sentences(sentence, reason[0].upper() + reason[1:])
-    return replace(result, reason=marked(joined, names_partition=reason.parts.names_partition))
+    return result.with_reason(sentences(sentence, result.reason[0].upper() + result.reason[1:]))
 
 
 def _wrong_element(operations: Sequence[Operation], read: Operation) -> str:

@@ -3,9 +3,9 @@
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 
-from linearizability._reasons import holds, sentences, without_period
 from linearizability.history import Operation, Order
 from linearizability.limits import gc_paused
+from linearizability.message import sentences, without_period
 from linearizability.model import Model, ModelError
 from linearizability.models.transactions.dependency_graph.examples import Argument, Finding
 from linearizability.models.transactions.dependency_graph.findings import Analysis, Infer, allowed_argument, analyze
@@ -30,7 +30,8 @@ from linearizability.models.transactions.sentences import show
 from linearizability.models.transactions.steps import READ, function_of, is_answered, request_of
 from linearizability.vacuity import require
 from linearizability.values import as_key
-from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
+from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.wording import holds, no_decision
 
 NEEDED_ORDER = {PLAIN: Order.NONE, SESSION: Order.PROCESS, STRONG: Order.REAL_TIME}
 """By form, what a history must show about the order of its transactions."""
@@ -66,9 +67,9 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
         fault = (
             f"no final read of {inference.key_name(unread[0])} was answered, so its {inference.writes_noun} may be lost"
         )
-        return Decision(Verdict.UNKNOWN, sentences(fault, "Repeat each final read until it succeeds"))
+        return no_decision(fault, "Repeat each final read until it succeeds")
     if unseen := list(inference.unseen_writes()):
-        return Decision(Verdict.UNKNOWN, _describe_unseen(inference, unseen))
+        return _unseen_writes(inference, unseen)
     warnings = _durability_warnings(inference, level)
     if not inference.has_observed_writes:
         warnings.append(inference.describe_unobserved())
@@ -98,13 +99,13 @@ def decide(analysis: Analysis, level: Level, operations: Sequence[Operation]) ->
     examples = [
         AnomalyExample(
             name,
-            argument.sentence,
+            "",
             tuple(operations[number] for number in sorted(argument.transactions)),
             argument.cycle,
             is_allowed=name in allowed,
             cases=argument.cases,
             labels=argument.labels(inference),
-        )
+        ).with_sentence(argument.sentence)
         for name, argument in (violations | allowed).items()
     ]
     decision = _violation(level, forbidden, examples) if forbidden else _no_violation(analysis, level, operations)
@@ -150,7 +151,7 @@ def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], examples: Seq
     levels = f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {' and '.join(names)}"
     return Decision(
         Verdict.INVALID,
-        sentences(f"{violation_headline(level, first)}; the weakest {levels}", without_period(reason_of(first))),
+        sentences(f"{violation_headline(level, first)}; the weakest {levels}", without_period(first.message)),
         core=first.core,
         core_is_minimal=len(first.core) == 1,
         anomaly=first.anomaly,
@@ -162,13 +163,13 @@ def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], examples: Seq
 
 def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operation]) -> Decision:
     if not analysis.is_replayed:
-        return Decision(Verdict.UNKNOWN, "the order of the transactions failed its replay: the checker is wrong")
+        return no_decision("the order of the transactions failed its replay: the checker is wrong")
     if analysis.schedule is None or level.strength < SERIALIZABLE:
-        return Decision(Verdict.VALID, holds(level.noun, "the history has none of the anomalies that it forbids"))
+        return holds(level.noun, "the history has none of the anomalies that it forbids")
 
-    reason = holds(level.noun, "one serial order of the committed transactions explains every read; replayed")
+    decision = holds(level.noun, "one serial order of the committed transactions explains every read; replayed")
     serial = tuple(map(operations.__getitem__, analysis.schedule.commit_order()))
-    return Decision(Verdict.VALID, reason, order=serial)
+    return replace(decision, order=serial)
 
 
 def _without_final_answer(inference: Inference) -> list[Hashable]:
@@ -181,10 +182,10 @@ def _without_final_answer(inference: Inference) -> list[Hashable]:
     return [key for key, has_answer in is_read.items() if not has_answer]
 
 
-def _describe_unseen(inference: Inference, unseen: Sequence[MissingWrite]) -> str:
+def _unseen_writes(inference: Inference, unseen: Sequence[MissingWrite]) -> Decision:
     first = unseen[0]
     example = f"{inference.name(first.reader)} missed the {show(first.value)} of {inference.name(first.writer)}"
-    return sentences(
+    return no_decision(
         f"{len(unseen):,} of the acknowledged {inference.writes_noun} may be lost: the reads that began after the last "
         "one to their key all lack them, but this level allows stale reads",
         f"For example, {example} in {inference.key_name(first.key)}",
@@ -207,5 +208,5 @@ def _durability_warnings(inference: Inference, level: Level) -> list[str]:
             f"{inference.writes_noun}, but this level allows stale reads",
             f"For example, {example} in {inference.key_name(first.key)}",
             "To check it, read each key once the database has converged, and mark those reads with final?",
-        )
+        ).text
     ]

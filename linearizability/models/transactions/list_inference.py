@@ -18,9 +18,9 @@ from functools import cache, partial
 from itertools import pairwise
 from typing import Any
 
-from linearizability._reasons import sentences
 from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
+from linearizability.message import sentences
 from linearizability.models.transactions.dependency_graph.accesses import NOBODY, Accesses, Schedule
 from linearizability.models.transactions.dependency_graph.graph import on_snapshot_cycles
 from linearizability.models.transactions.dependency_graph.inference import (
@@ -226,8 +226,7 @@ class ListInference(Inference):
         """Report an anomaly that rests on some elements, and so involves their writers."""
         writers = {key.writers[element]: element for element in elements if element in key.writers}
         origins = [f"{self.name(each)} appended the {show(writers[each])}" for each in writers if each not in readers]
-        sentence = sentences(sentence, " and ".join(origins))
-        self.report(anomaly, sentence, {key.name: elements}, *readers, *writers)
+        self.report(anomaly, sentences(sentence, " and ".join(origins)), {key.name: elements}, *readers, *writers)
 
     def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:
         def sentence() -> str:

@@ -12,9 +12,9 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
-from linearizability._reasons import sentences, without_period
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewrite
+from linearizability.message import sentences, without_period
 from linearizability.model import INITIAL, WHOLE, Accessed, Model, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.register.access import Access
@@ -27,7 +27,7 @@ from linearizability.models.transactions.register_steps import normalize, parse_
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal, sorted_for_display
 from linearizability.values.maps import MAP_TYPES
-from linearizability.verdict import Verdict, reason_of
+from linearizability.verdict import Verdict
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
@@ -116,7 +116,7 @@ class MultiRegister(Model[Values]):
         if decision.verdict is not Verdict.INVALID:
             return FastResult(decision.verdict, METHOD, decision.order or (), is_replayed=True)
         first = decision.examples[0]
-        words = sentences(violation_headline(level, first), without_period(reason_of(first)))
+        words = sentences(violation_headline(level, first), without_period(first.message))
         contradiction = Contradiction(first.core, words, first.anomaly, is_minimal=False, example=first)
         return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 

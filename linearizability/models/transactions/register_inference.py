@@ -205,11 +205,9 @@ class RegisterInference(Inference):
         return None
 
     def _ambiguous(self, reader: int, key: Hashable, value: Hashable, why: str) -> AmbiguousRead:
-        fault = (
-            f"operation {self.operations[reader].index}: it read {show(value)} from {self.key_name(key)}, which {why}"
-        )
+        fault = f"it read {show(value)} from {self.key_name(key)}, which {why}"
         advice = "An isolation level needs unique values. Omit --level to check strict serializability with any values"
-        return AmbiguousRead(fault, advice=advice)
+        return AmbiguousRead.at(self.operations[reader].index, fault, advice=advice)
 
     def _examine_repeated(self, reader: int, reads: list[Read]) -> Collection[Read]:
         """Report a transaction that read one key from several sources. Return its distinct reads."""

@@ -11,9 +11,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability._reasons import holds, sentences, without_period
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Order, by_call, rewrite
 from linearizability.limits import gc_paused, ticking
+from linearizability.message import sentences, without_period
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import STORES, removed_keys
@@ -23,7 +23,8 @@ from linearizability.models.transactions.register_inference import RegisterInfer
 from linearizability.models.transactions.sentences import show
 from linearizability.subclass_overrides import built_in_wrapper
 from linearizability.values import as_value
-from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
+from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.wording import holds, no_decision
 
 READS = ("read", "get")
 WRITES = ("write", "put")
@@ -86,13 +87,13 @@ class SequentialRegisters(ModelWrapper):
 
         recorded = [op for op in operations if op.process is not INITIAL]
         if sorted(op.index for op in transactions) != sorted(op.index for op in recorded):
-            return Decision(Verdict.UNKNOWN, "an operation was not assigned to one register: the checker is wrong")
+            return no_decision("an operation was not assigned to one register: the checker is wrong")
 
         infer = partial(_CallInference, transactions, SEQUENTIAL.form, tick, initial=initial)
         decision = decide_level(SEQUENTIAL, recorded, infer)
         if decision.verdict is Verdict.VALID:
             reason = "one order of all operations explains every read, and keeps the order of each process; replayed"
-            return replace(decision, reason=holds(self.guarantee, reason))
+            return replace(decision, reason=holds(self.guarantee, reason).reason)
         return self._violation(decision) if decision.verdict is Verdict.INVALID else decision
 
     def describe_operation(self, operation: Operation) -> str:
@@ -104,8 +105,8 @@ class SequentialRegisters(ModelWrapper):
         """Return each operation as the model rewrites it, with its register. May raise ``HistoryError``."""
         for op in operations:
             if type(op.input) is tuple and op.input and op.input[0] not in READS + WRITES:
-                fault = f"operation {op.index}: {self.guarantee} is checked only for reads and writes"
-                raise HistoryError(f"{fault}, not for {op.input[0]}", advice=WITHOUT_LEVEL)
+                fault = f"{self.guarantee} is checked only for reads and writes, not for {op.input[0]}"
+                raise HistoryError.at(op.index, fault, advice=WITHOUT_LEVEL)
 
         found = []
         for label, part in self.model.partition(operations).items():
@@ -128,9 +129,7 @@ class SequentialRegisters(ModelWrapper):
         first, *_ = examples.values()
         return replace(
             decision,
-            reason=sentences(
-                violation_headline(SEQUENTIAL, first, _CallInference.unit), without_period(reason_of(first))
-            ),
+            reason=sentences(violation_headline(SEQUENTIAL, first, _CallInference.unit), without_period(first.message)),
             anomaly=first.anomaly,
             counts=counts,
             weakest_violated=None,
@@ -158,7 +157,8 @@ def _require_unique_values(
         if first != op.index:
             where = "" if key is ONLY_KEY else f" to key {show(key)}"
             again = "which is the initial value" if first is None else f"as operation {first} did"
-            raise HistoryError(
-                f"operation {op.index}: it writes {show(value)}{where}, {again}",
+            raise HistoryError.at(
+                op.index,
+                f"it writes {show(value)}{where}, {again}",
                 advice=f"The check of {SEQUENTIAL.noun} needs unique values. {WITHOUT_LEVEL} with any values",
             )

@@ -76,16 +76,16 @@ def played(*script, opening=True):
 def excused(operations, **options):
     result = judged(operations, **options)
     assert result.verdict == "valid", result.reason
-    return [text.removeprefix("excused ") for text in result.warnings if isinstance(text, excuses.ExcuseWarning)]
+    return [text.removeprefix("excused ") for text in result.warnings if text in result.excuses]
 
 
 @pytest.mark.parametrize("excuse", [excuses.USER_COUNT, excuses.CLOSED_REGISTRATION, excuses.EXPIRED_RESPONSE])
 def test_a_file_is_not_valid_by_an_excuse_that_nothing_confirms(excuse):
     operations = played(PEEK)
     warnings = excuses.warnings_of({excuse: [Decoder().call(operations[-1])]})
-    result = replace(judged(operations), warnings=warnings)
+    result = replace(judged(operations), warnings=warnings, excuses=warnings)
     assert excuses.unless_excused(result).verdict == "unknown"
-    assert excuses.unless_excused(replace(result, warnings=())).verdict == "valid"
+    assert excuses.unless_excused(replace(result, warnings=(), excuses=())).verdict == "valid"
     assert excuses.unless_excused(replace(result, verdict="invalid")).verdict == "invalid"
 
 

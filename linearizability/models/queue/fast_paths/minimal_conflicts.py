@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability._reasons import suffixed
 from linearizability.explanation.minimal_core import irreducible_core
 from linearizability.fast_check import Contradiction
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
+from linearizability.message import Text, suffixed
 from linearizability.model import Model
 from linearizability.models.intervals import Refutation, end, is_short
 from linearizability.models.queue.fast_paths.unanswered_removals import MissedDeadline
@@ -36,7 +36,7 @@ class Conflict(NamedTuple):
 
     lifetimes: Sequence[Lifetime]
     empty: Sequence[Operation]
-    reason: str
+    reason: Text
 
 
 def deadline_conflict(grouped: ValueHistory, late: MissedDeadline, names: Vocabulary) -> Conflict:

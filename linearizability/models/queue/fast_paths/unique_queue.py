@@ -50,7 +50,7 @@ from linearizability.models.queue.fast_paths.value_lifetimes import (
     value_of,
 )
 from linearizability.values import literal, shorten
-from linearizability.verdict import Verdict
+from linearizability.verdict import Basis, Verdict
 
 METHOD = "unique-queue"
 
@@ -89,7 +89,7 @@ def _find_contradiction(
     """Find a contradiction between two values or with an operation that found the queue empty, or return None."""
     grouped = group_by_value(operations, QUEUE, tick)
     assert grouped is not None
-    draft = Contradiction((), NOT_FIFO, offending=offending)
+    draft = Contradiction((), NOT_FIFO, offending=offending, basis=Basis.FIFO_ORDER)
 
     taken = [p for p in grouped.lifetimes if p.certain_take is not None]
     pair = None if offending is not None and offending.input[0] == "empty" else conflicting_pair(taken)
@@ -125,7 +125,7 @@ def _minimize(
     found = replace(
         minimize(model, operations, Refutation(list(suspects), draft.words), QUEUE), offending=draft.offending
     )
-    if draft.words != NOT_FIFO:
+    if draft.basis is not Basis.FIFO_ORDER:
         return found
     values = {value_of(op, QUEUE) for op in found.operations}
     puts = [op for op in operations if op.input[0] == QUEUE.puts and op.input[1] in values]
@@ -294,7 +294,8 @@ def _refute_by_cycle(left: list[Lifetime], grouped: ValueHistory) -> Refutation:
     operations = [op for lifetime in cycle for op in lifetime.operations()]
     # Whether a value without an answered dequeue is still there depends on all other dequeues.
     is_certain = all(lifetime.take is not None and lifetime.take.output is not UNKNOWN for lifetime in cycle)
-    return _located(Refutation(operations if is_certain else [], NOT_FIFO), operations, grouped)
+    refutation = Refutation(operations if is_certain else [], NOT_FIFO, basis=Basis.FIFO_ORDER)
+    return _located(refutation, operations, grouped)
 
 
 def _predecessor(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:

@@ -5,8 +5,8 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from linearizability._reasons import sentences, with_period
 from linearizability.history import OK
+from linearizability.message import Text, sentences, with_period
 from linearizability.models.transactions.dependency_graph.cycles import Cycle
 from linearizability.models.transactions.dependency_graph.inference import Example, Inference
 from linearizability.models.transactions.levels import PROCESS, REALTIME, VISIBILITY_EDGES, WR, WW
@@ -23,7 +23,7 @@ class Argument(NamedTuple):
     """Why some transactions are an anomaly. All but the ``evidence`` is as in ``AnomalyExample``."""
 
     evidence: tuple[Example, ...]
-    sentence: str
+    sentence: Text
     cycle: tuple[Dependency, ...] = ()
     cases: tuple[Case, ...] = ()
 
@@ -99,9 +99,9 @@ def cycle_argument(inference: Inference, cycle: Cycle, reasons: Iterable[Sequenc
     operations = inference.operations
     evidence: list[Example] = []
     edges = []
-    texts: list[str] = []
+    texts: list[Text] = []
     for (kind, source, target), examples in zip(edges_of(cycle), reasons, strict=True):
-        claims = [", since ".join(example.sentence for example in examples)]
+        claims = [", since ".join(str(example.sentence) for example in examples)]
         evidence += examples
         is_commit_shown = operations[source].outcome is OK or kind in (WR, *VISIBILITY_EDGES)
         among = _preferred(cycle).union(examples[0].transactions)

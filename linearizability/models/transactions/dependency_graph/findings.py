@@ -10,9 +10,9 @@ from functools import cache, partial
 from math import inf
 from typing import NamedTuple, Protocol
 
-from linearizability._reasons import sentences, suffixed, without_period
 from linearizability.history import OK
 from linearizability.limits import Exhausted
+from linearizability.message import sentences, without_period
 from linearizability.models.transactions.dependency_graph.accesses import Schedule
 from linearizability.models.transactions.dependency_graph.cycles import Cycle, classify, find_cycles
 from linearizability.models.transactions.dependency_graph.examples import Argument, Finding, evident_argument
@@ -210,9 +210,7 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
         try:
             outcome = search(accesses, level.strength, level.form, inf, inference.tick)
         except Exhausted as limit:
-            raise Exhausted(
-                suffixed(limit.reason, f" in the search for an order of the {inference.writes_noun}")
-            ) from None
+            raise limit.suffixed(f" in the search for an order of the {inference.writes_noun}") from None
         assert outcome is not None, "the work is not limited"
         if isinstance(outcome, Refutation):
             analysis.findings.update(explain_refutation(inference, accesses, outcome, level))

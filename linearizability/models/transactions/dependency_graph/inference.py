@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import FAIL, OK, Operation, Order
+from linearizability.message import Text
 from linearizability.models.transactions.dependency_graph.accesses import NOBODY, Accesses, Schedule
 from linearizability.models.transactions.dependency_graph.dependencies import DependencyGraph
 from linearizability.models.transactions.levels import LOST_WRITE, transaction_name
@@ -31,7 +32,7 @@ class Example(NamedTuple):
     """One occurrence of an anomaly, or one edge: the numbers of all transactions that show it, and a sentence."""
 
     transactions: tuple[int, ...]
-    sentence: str
+    sentence: Text
     cited: Cited
 
 
@@ -108,13 +109,13 @@ class Inference(ABC):
             if op.outcome is FAIL or (rolls_back and op.outcome is not OK)
         }
 
-    def report(self, anomaly: str, sentence: str | Callable[[], str], cited: Cited, *transactions: int) -> None:
+    def report(self, anomaly: str, sentence: Text | Callable[[], str], cited: Cited, *transactions: int) -> None:
         """Count an anomaly, and keep a few examples. For a frequent anomaly, pass a function as the ``sentence``."""
         self.counts[anomaly] += 1
         examples = self.examples.setdefault(anomaly, [])
         involved = set(transactions)
         if len(examples) < MAX_EXAMPLES or len(involved) < len(examples[0].transactions):
-            text = sentence if isinstance(sentence, str) else sentence()
+            text = sentence() if callable(sentence) else sentence
             examples.append(Example(tuple(sorted(involved)), text, cited))
             examples.sort(key=lambda example: len(example.transactions))
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from itertools import pairwise, permutations
 from math import inf
 
-from linearizability._reasons import prefixed, sentences, with_period, without_period
 from linearizability.limits import Exhausted
+from linearizability.message import prefixed, sentences, with_period, without_period
 from linearizability.models.transactions.dependency_graph.accesses import NOBODY, Accesses, Schedule
 from linearizability.models.transactions.dependency_graph.case_analysis import Edge, Pair, Proof, Walk, prove
 from linearizability.models.transactions.dependency_graph.cycles import (
