@@ -7,8 +7,10 @@ text is put together, and a plain string counts as one sentence. Nothing but lay
 from dataclasses import dataclass, replace
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Message:
+    """It equals its text, which is all that is stored of it."""
+
     text: str
     summary: str  # what happened, for a headline: the first sentence, without the class of a violation
     details: str  # the rest, such as advice and a quoted log
@@ -24,6 +26,12 @@ class Message:
 
     def __bool__(self) -> bool:
         return bool(self.text)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, str | Message) and self.text == str(other)
+
+    def __hash__(self) -> int:
+        return hash(self.text)
 
 
 type Text = str | Message

@@ -71,7 +71,7 @@ class Nodes:
     def take_crashes(self) -> list[str]:
         for node in self._cluster.nodes.values():
             trio.from_thread.run_sync(node.note_crash)
-        return list(self._cluster.take_failures())
+        return [failure.message.text for failure in self._cluster.take_failures()]
 
 
 async def run_with_nodes[T](test: Callable[[Nodes], T]) -> T:

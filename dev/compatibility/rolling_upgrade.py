@@ -337,7 +337,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 trio.run(upgrade, cluster, endpoints, violations, old_version)
             finally:
                 trio.run(cluster.stop)
-                violations += cluster.take_failures()
+                violations += [failure.message.text for failure in cluster.take_failures()]
     except Exception:  # a crash of the test is no verdict on the upgrade
         traceback.print_exc()
         verdict = Verdict.UNKNOWN

@@ -6,6 +6,8 @@ from typing import Any
 from msgspec import inspect as types
 from pydantic import BaseModel
 
+from linearizability.message import Message
+
 NAMES = {
     types.AnyType: "any",
     types.BoolType: "boolean",
@@ -48,6 +50,8 @@ def _alternatives(info: types.Type) -> Iterator[str]:
             yield f"object of {_text(info.value_type)}"
         case types.CustomType() if issubclass(info.cls, BaseModel):
             yield "object"
+        case types.DataclassType() if info.cls is Message:  # only its text is stored
+            yield "string"
         case _ if type(info) in NAMES:
             yield NAMES[type(info)]
         case _:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, Results, RunnerError
-from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
+from telegraft.harness.message import Message, Text, as_message, beginning_with, joined, prefixed, suffixed
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.saved_runs.run_folder import NotARunFolder, RunFolder
@@ -114,12 +114,12 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         reason = beginning_with(self.reason_summary, self.reason)
         return list(filter(None, [reason.summary, reason.details]))
 
-    def decide(self, verdict: Verdict, reason: str) -> None:
-        """Set the verdict and its reason, which may be a ``Message``."""
+    def decide(self, verdict: Verdict, reason: Text) -> None:
+        """Set the verdict and its reason."""
         message = as_message(reason)
         self.verdict = verdict
         self.reason = str(message)
-        self.reason_summary = str(message.summary) if message.details else ""
+        self.reason_summary = message.summary if message.details else ""
 
     def _describe_passed(self) -> str:
         has_faults = self.faults_tested or self.has_crash_images
@@ -198,7 +198,7 @@ def run_seeds[P, R](
     """
     folder.write_json(folder.verdict, summary)  # stays if this process is killed
     started = time.monotonic()
-    problem = ""
+    problem: Text = ""
     try:
         with closing(results):
             for plan, result in results:
@@ -216,7 +216,7 @@ def run_seeds[P, R](
     summary.decide(*_decide(summary, problem, messages or {}))
 
 
-def _decide(summary: BaseSummary, problem: str, messages: Mapping[int, Message]) -> tuple[Verdict, str]:
+def _decide(summary: BaseSummary, problem: Text, messages: Mapping[int, Message]) -> tuple[Verdict, Text]:
     """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
     seeds = plural(summary.seeds, "seed")
     if summary.failures:

@@ -27,6 +27,7 @@ from typing import Any
 
 import msgspec
 
+from telegraft.harness.message import Text
 from telegraft.impl.runtime.processes.shutdown import end_with_parent
 
 LOOKAHEAD = 16
@@ -36,7 +37,7 @@ LOOKAHEAD = 16
 class NoResult(msgspec.Struct, frozen=True):
     """Stands in for the outcome of a plan whose process died or hung."""
 
-    reason: str
+    reason: Text
 
 
 class Notice(msgspec.Struct, frozen=True):

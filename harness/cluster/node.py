@@ -36,7 +36,7 @@ from telegraft.harness.cluster.step_log import StepLog
 from telegraft.harness.cluster.stop_signal import StopSignal
 from telegraft.harness.cluster.tracer.system_calls.refused_calls import ADVICE, describe_refusal
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.message import Message, as_message, joined, with_log
+from telegraft.harness.message import Message, Text, as_message, joined, with_log
 from telegraft.impl.runtime.processes.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -71,16 +71,12 @@ LOG_TAIL_LINES = 12
 NodeState: TypeAlias = Literal["down", "up", "paused"]
 
 
-class Failure(Message):
-    """The message about a crash or an unclean shutdown."""
+@dataclass(frozen=True)
+class Failure:
+    """A crash or an unclean shutdown."""
 
     node: int
-
-    @classmethod
-    def of(cls, node: int, message: Message) -> Failure:
-        failure = cls.with_parts(message, message.summary, message.details, message.brief)
-        failure.node = node
-        return failure
+    message: Message
 
 
 @dataclass
@@ -130,7 +126,7 @@ class SupervisedNode:
         self.stop_signal = StopSignal()
         self.shutdowns: list[set[str]] = []  # for each ``shut_down``, the servers that outlived their launcher
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
-        self.crashed = ""  # why it exited by itself since the last start, or failed to start
+        self.crashed: Text = ""  # why it exited by itself since the last start, or failed to start
         self.exit_code = 0  # of the last exit by itself
         self.refusal_before_exit = ""  # the ``refusal`` of the last start that had one, and then exited by itself
         self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
@@ -479,14 +475,14 @@ class SupervisedNode:
         """The exit code of the first process that has exited, or None."""
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
-    def _note(self, failure: str) -> str:
+    def _note(self, failure: str) -> Message:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         refusal = self.refusal()
         summary = f"{self.label} {failure}{how}" + (f" after {refusal}" if refusal else "")
         suspicion = f"The refusal may be the cause. {ADVICE}." if refusal else ""
         message = joined(self.with_log(summary), suspicion, self._advice_after_exit(), separator="\n")
         if not self.may_exit:
-            self.failures.append(Failure.of(self.node_id, message))
+            self.failures.append(Failure(self.node_id, message))
         return message
 
     def _advice_after_exit(self) -> str:
@@ -565,7 +561,7 @@ class SupervisedCluster[N: SupervisedNode]:
 
     async def start(self, node_ids: Iterable[int] | None = None) -> None:
         """Start those of these nodes (default: all) that are down, and wait for them. Raises ``NodeFailed``."""
-        failures: list[str] = []
+        failures: list[Message] = []
 
         async def start_one(node: N) -> None:
             try:
@@ -579,7 +575,7 @@ class SupervisedCluster[N: SupervisedNode]:
             for node_id in self.node_ids if node_ids is None else node_ids:
                 nursery.start_soon(start_one, self.nodes[node_id])
         if failures:
-            raise NodeFailed(joined(*sorted(failures), separator="\n"))
+            raise NodeFailed(joined(*sorted(failures, key=str), separator="\n"))
 
     async def stop(self) -> None:
         """Stop all nodes, gracefully where possible. Bounded in time and shielded from cancellation."""

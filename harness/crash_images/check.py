@@ -34,7 +34,7 @@ from telegraft.harness.faults.episodes import is_episode
 from telegraft.harness.faults.families.crash_images import CrashImages as Family
 from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.ledger import Entry
-from telegraft.harness.message import as_message, joined
+from telegraft.harness.message import Text, as_message, joined
 from telegraft.harness.report.crash_findings import FOLDER, announcement, coverage, progress
 from telegraft.harness.run.disk_findings import printable
 from telegraft.harness.run.system_cluster import SystemCluster
@@ -456,7 +456,7 @@ class CrashImages(Check):
             reason = joined(reason, missing or f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
         self._doubts.insert(0, ImagesUndecided(detail=reason))
 
-    def _doubt(self, detail: str) -> None:
+    def _doubt(self, detail: Text) -> None:
         self._doubts.append(ImagesUndecided(detail=detail))
 
     def judge(self, history: HistoryCheck) -> Found:

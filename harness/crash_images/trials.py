@@ -22,7 +22,7 @@ from telegraft.harness.crash_images.evidence import Evidence, Outcome
 from telegraft.harness.crash_images.histories import Histories
 from telegraft.harness.crash_images.recovery.cluster_recovery import ClusterRecovery
 from telegraft.harness.crash_images.recovery.start_nodes import AGREE, PASS_CHECK, Recovery, Symptom
-from telegraft.harness.message import joined, prefixed
+from telegraft.harness.message import Message, Text, joined, prefixed
 from telegraft.harness.run.disk_findings import FILES_NAMED, printable
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.workloads.words import words_of
@@ -55,7 +55,7 @@ class Trials:
         self.passes: list[Trial] = []
         self.failures: list[Trial] = []
         self.put_off: list[Trial] = []
-        self.undecided: list[tuple[Trial, str]] = []
+        self.undecided: list[tuple[Trial, Text]] = []
         """Each with the reason why it has no verdict."""
 
         self.on_failure: Callable[[Trial], None] = lambda trial: None
@@ -246,7 +246,7 @@ def _describe(trial: Trial) -> str:
     return f"after {crash} {moment}" + (", a recovery and a second kill" if trial.outcome.follows_kill else "")
 
 
-def _outside(paths: Collection[str]) -> str:
+def _outside(paths: Collection[str]) -> Message:
     named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
     return joined(
         f"no image has {named}, which the node wrote outside its directory",

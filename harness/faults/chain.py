@@ -29,7 +29,7 @@ from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.faults.families.kill import GRACE_S, restart
 from telegraft.harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.message import as_message, joined, prefixed
+from telegraft.harness.message import Text, as_message, joined, prefixed
 
 STEP = "chain"
 """The name under which a history records the steps."""
@@ -107,10 +107,10 @@ class ChainRun:
         self._active: dict[FaultPlan, Fault] = {}
         self._healed: set[FaultPlan] = set()
         self._excused: list[int] = []
-        self._exits: list[str] = []
-        self.problems: list[str] = []
+        self._exits: list[Text] = []
+        self.problems: list[Text] = []
 
-    async def run(self, time_scale: float) -> str:
+    async def run(self, time_scale: float) -> Text:
         """Return a note on what happened. Every step is healed, even after a cancellation."""
         # Starts run in the background, because a node may not become ready before its peers are back.
         async with self._restarting_excused(), trio.open_nursery() as starts:

@@ -17,6 +17,7 @@ from telegraft.harness.cluster.topology import FRONT
 from telegraft.harness.faults.activity import wait_until
 from telegraft.harness.faults.family import FaultPlan, Jobs, Target, format_nodes
 from telegraft.harness.faults.tier_links import used_links
+from telegraft.harness.message import Text
 
 UNDER_LOAD = "outage"
 WHEN_IDLE = "idle-outage"
@@ -78,7 +79,7 @@ def with_victims(plan: FaultPlan, target: Target, *, one_tier: bool = False) -> 
 class Outages:
     """Prepares the outages of one run. It appends to ``notes`` what they could not test."""
 
-    def __init__(self, target: Target, notes: list[str]) -> None:
+    def __init__(self, target: Target, notes: list[Text]) -> None:
         self._target = target
         self._notes = notes
         self._starts: dict[int, int] = {}  # of the callers, before an outage of several tiers

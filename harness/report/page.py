@@ -190,7 +190,7 @@ def statements(run: RecordedRun) -> list[str]:
     verdict = run.verdict
     # The page does not know which command its reader has run, so its advice names the command.
     is_invalid = verdict.verdict == "invalid"
-    texts = violation_headline.statements(verdict, NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
+    texts = violation_headline.statements(verdict, NO_COMMAND) if is_invalid else [str(verdict.reason_for(NO_COMMAND))]
     if not is_invalid:  # a violation's statements have it
         texts.append(verdict.failed_control)
     texts += verdict.hint_sentences(NO_COMMAND, RequestsDoubled, FaultsNotTried)

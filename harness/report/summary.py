@@ -19,6 +19,7 @@ from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.formatting import plural
 from linearizability.shared_output.html_document import sentence
 from telegraft.harness.cluster.topology import node_label
+from telegraft.harness.message import Message
 from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report import violation_headline
 from telegraft.harness.report.crash_findings import (
@@ -142,7 +143,7 @@ def headline_text(result: Result, command: Command) -> str:
     """Return the verdict and its reason as one line, for CI reports. It has what the terminal leaves to the report."""
     title, lines, warnings = _opening(result, command)
     if result.verdict == "valid":
-        lines = [result.reason_for(command), *result.hint_sentences(command, FaultsNotTried, FurtherSearch)]
+        lines = [str(result.reason_for(command)), *result.hint_sentences(command, FaultsNotTried, FurtherSearch)]
         warnings = result.warnings  # the reason has the hints
     return " ".join(map(sentence, filter(None, [title, *lines, *map(_as_warning, warnings)])))
 
@@ -232,8 +233,8 @@ def _other_doubts(result: Result, command: Command) -> list[str]:
     have a separate heading.
     """
     has_operations = operation_totals(result.operations.values())["all"] > 0
-    others = [] if result.coded_doubts else list(result.doubts)
-    implied: list[str] = []
+    others: list[str | Message] = [] if result.coded_doubts else list(result.doubts)
+    implied: list[str | Message] = []
     for doubt in _doubts_beside_reason(result):
         is_implied = not has_operations and isinstance(doubt, FaultsMissed | HistoryUndecided | TooFew)
         (implied if is_implied else others).append(doubt.message(command))
@@ -256,7 +257,7 @@ def _includes_crash(first: Doubt, other: Doubt) -> bool:
     return isinstance(first, AllNodesExited) and isinstance(other, NodeCrashed) and first.detail == other.detail
 
 
-def _briefs(texts: Iterable[str], result: Result) -> list[str]:
+def _briefs(texts: Iterable[str | Message], result: Result) -> list[str]:
     return [brief for text in texts if (brief := result.outlined(text).brief)]
 
 

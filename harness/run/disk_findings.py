@@ -9,7 +9,7 @@ from telegraft.harness.cluster.topology import NO_TIERS, Topology, node_label
 from telegraft.harness.cluster.tracer.files.lost_files import DATA_DROPPED, DATA_LOST
 from telegraft.harness.cluster.tracer.messages import LostFile, TracerStatus
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.message import joined, prefixed
+from telegraft.harness.message import Message, Text, joined, prefixed
 from telegraft.harness.verdict.hints import PowerLossesLeftOut, tier_label
 from telegraft.harness.verdict.remarks import Hint
 from telegraft.harness.verdict.result_keys import PowerLossKeys, UnjudgedFile
@@ -28,10 +28,10 @@ def problems(
     *,
     has_operations: bool,
     words: Words = ADAPTER,
-) -> list[str]:
+) -> list[Message]:
     """Describe why syncs could not be tracked on some node, or why a power loss could have missed a lost write."""
     disks = {number: disk for number, disk in disks.items() if not disk.settings.only_aims}
-    found: list[str] = [
+    found = [
         prefixed(f"{node_label(number, names)}: ", disk.describe_problem())
         for number, disk in disks.items()
         if disk.status.problem
@@ -120,7 +120,7 @@ def loss_notes(
     return notes
 
 
-def with_lost_files(doubt: str, disks: Mapping[int, TracedDisk], names: Mapping[int, str] = NO_TIERS.names) -> str:
+def with_lost_files(doubt: Text, disks: Mapping[int, TracedDisk], names: Mapping[int, str] = NO_TIERS.names) -> Text:
     """Add to a doubt, if there is one, the files that each node has lost."""
     lost = {number: lost_files(disk) for number, disk in disks.items()}
     sentences = [

@@ -46,7 +46,7 @@ from telegraft.harness.faults.family import Family, FaultPlan, Target
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tier_links import calling_nodes
-from telegraft.harness.message import as_message
+from telegraft.harness.message import Text, as_message
 from telegraft.harness.params.base import Params
 from telegraft.harness.run import disk_findings
 from telegraft.harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
@@ -167,7 +167,7 @@ class Run[C: SupervisedCluster[Any]](ABC):
         self.doubts: list[Doubt] = []
         self.crashes: list[NodeCrashed] = []
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)
-        self.liveness = ""
+        self.liveness: Text = ""
         self.has_run_out_of_time = False  # its faults ended early, to meet ``limits``
         self.interrupted = False
         self.obstacle = ""  # why the run is waiting, if it is
@@ -707,8 +707,8 @@ class Run[C: SupervisedCluster[Any]](ABC):
         return node.is_losing_power or PowerCut.name in families or (bool(families) and node.loses_unsynced)
 
     def _note_crash(self, crash: Failure) -> None:
-        self.crashes.append(NodeCrashed(node=crash.node, detail=crash))
-        self._note(crash.summary, CRASH_COLOR)
+        self.crashes.append(NodeCrashed(node=crash.node, detail=crash.message))
+        self._note(crash.message.summary, CRASH_COLOR)
 
     def _note(self, text: str, color: str = "") -> None:
         self.view.events.append((self.view.now_s, text, color))

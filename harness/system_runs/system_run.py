@@ -35,7 +35,7 @@ from telegraft.harness.faults.families.action import is_alone
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.family import Family, FaultMissed, Target
-from telegraft.harness.message import Message, joined, prefixed, suffixed, with_log
+from telegraft.harness.message import Message, Text, joined, prefixed, suffixed, with_log
 from telegraft.harness.params.base import Params
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.damaged_leader import needs_promotion, promote_damaged_node
@@ -146,7 +146,7 @@ def _describe_call(system: System, method: str, answer: Any, error: Exception | 
     return f"{words_of(system).of(method)} {end}"
 
 
-def _with_logs(text: str, cluster: SystemCluster) -> Message:
+def _with_logs(text: Text, cluster: SystemCluster) -> Message:
     tails = "\n".join(f"{node.label}:\n{node.log_tail()}" for node in cluster.nodes.values())
     return with_log(text, "the nodes' logs end", tails)
 
@@ -484,7 +484,7 @@ class SystemRun(Run[SystemCluster]):
     async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
         late = f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s"
-        message = f"{late}; {self._message_words.longer('patience_s')}"
+        message: Text = f"{late}; {self._message_words.longer('patience_s')}"
         with self._waiting("`set_up` of the adapter has not returned", quiet_s=0):
             while error := (await _query(self.system.set_up, cluster.sites))[1]:
                 self._note_obstacle(
@@ -556,7 +556,7 @@ class SystemRun(Run[SystemCluster]):
             gap = "; cannot check for data loss: `set_up` may delete data, or did not restore service"
             self.liveness = suffixed(self.liveness, gap)
 
-    async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
+    async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> Text:
         """Wait until the cluster is healthy and return "", or return why it is not.
 
         Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.

@@ -78,7 +78,7 @@ def give_nemesis(run, problems=(), notes=()):
         (lambda run: run.restarts.found.append(FAILED_RESTART), 1, []),
         (lambda run: run.add_doubt(Problem(detail="why")), 3, [{"code": "problem", "detail": "why"}]),
         (
-            lambda run: run._note_crash(Failure.of(2, as_message("exited with 9"))),
+            lambda run: run._note_crash(Failure(2, as_message("exited with 9"))),
             3,
             [{"code": "node-crashed", "node": 2, "detail": "exited with 9"}],
         ),
@@ -143,7 +143,7 @@ async def test_a_run_without_nodes_ends_with_a_doubt(run, autojump_clock):
     with trio.fail_after(60), pytest.raises(NodeFailed) as raised:
         await run._end_when_all_exited(cluster)
     run._note_failure(raised.value)
-    run._note_crash(Failure.of(1, as_message("exit code 9")))
+    run._note_crash(Failure(1, as_message("exit code 9")))
     _, record = concluded(run)
     assert record["coded_doubts"][0] == {"code": "all-nodes-exited", "detail": "exit code 9"}
     assert codes(record) == ["all-nodes-exited", "node-crashed"]
@@ -186,7 +186,7 @@ def test_a_failure_of_the_harness_leaves_its_traceback_in_the_file_that_the_doub
 )
 def test_one_disk_that_could_hide_a_lost_write_is_a_problem(second, output):
     problems = disk_findings.problems({1: disk(), 2: disk(**second)}, has_operations=True)
-    assert [output in problem for problem in problems] == ([True] if output else [])
+    assert [output in str(problem) for problem in problems] == ([True] if output else [])
 
 
 @pytest.mark.parametrize(

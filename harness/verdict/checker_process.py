@@ -97,7 +97,7 @@ class HistoryCheck(msgspec.Struct):
         whole = as_message(self.reason)
         if not self.summary or "\n" in self.summary:
             return whole
-        return Message.with_parts(self.reason, self.summary, self.details, whole.brief)
+        return Message(self.reason, self.summary, self.details, whole.brief)
 
     @property
     def parts(self) -> tuple[str, str]:

@@ -19,7 +19,7 @@ from telegraft.harness.faults.family import group_sizes
 from telegraft.harness.faults.ledger import FaultOutcome, Unreached
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import LEADER_FAMILIES, draw_schedule
-from telegraft.harness.message import Message, as_message
+from telegraft.harness.message import Message, Text, as_message
 from telegraft.harness.params.base import Params
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -114,7 +114,7 @@ class Findings(msgspec.Struct):
     faults_not_tried: list[str] = []  # families that the run could have had, but that were not requested
     updates_until_healed: int = 0  # acknowledged before the last fault had healed
     faults_required: tuple[str, ...] = ()  # families that must not be among the missed ones
-    fault_notes: list[str] = []  # what individual faults did, or why they were missed
+    fault_notes: list[Text] = []  # what individual faults did, or why they were missed
     kinds: tuple[str, ...] = ()  # operations that must succeed, if the parameters do not list them
     workload_rows: list[SanityRow] = []  # further events that the workload must have seen
     violations: list[Violation] = []  # those besides the one that ``history_check`` proves
@@ -123,7 +123,7 @@ class Findings(msgspec.Struct):
     kills_s: list[float] = []  # when the harness took a node down, apart from power losses
     power_losses: list[PowerLoss] = []
     hints: list[Hint] = []  # those that do not follow from the keys of the result
-    liveness: str = ""  # what did not make progress after everything was healed, or empty
+    liveness: Text = ""  # what did not make progress after everything was healed, or empty
     interrupted: bool = False
     obstacle: str = ""  # why the run was waiting when it was interrupted
     machine: dict[str, Any] = {}  # see ``telegraft.harness.run.machine_load``
@@ -328,7 +328,7 @@ def result_of(
         fault_outcomes=findings.fault_outcomes,
         faults_missed=findings.faults_missed,
         faults_not_tried=findings.faults_not_tried,
-        fault_notes=findings.untested + findings.fault_notes,
+        fault_notes=[*findings.untested, *map(str, findings.fault_notes)],
         leader_changes=findings.leader_changes,
         seed=params.seed,
         shape=params.shape_record,
@@ -340,7 +340,7 @@ def result_of(
         history_reason=history_check.reason,
         not_checked=[*gaps, *findings.not_checked],
         progress=history_check.progress,
-        liveness=findings.liveness,
+        liveness=str(findings.liveness),
         failed_restarts=_sentences(violation for violation in violations if isinstance(violation, FailedRestart)),
         crashes=_sentences(findings.crashes),
         problems=_sentences(findings.doubts),
@@ -392,7 +392,7 @@ def _outlines(word: VerdictName, reason: str, findings: Findings, found: Sequenc
     if word == "invalid":
         texts += [doubt.message(HARNESS_RUN) for doubt in (*findings.crashes, *findings.doubts)]
     outlines = [
-        Outline(text=text, summary=text.summary, details=text.details, brief=text.brief)
+        Outline(text=text.text, summary=text.summary, details=text.details, brief=text.brief)
         for text in dict.fromkeys(texts)
         if text.details
     ]

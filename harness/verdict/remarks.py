@@ -7,9 +7,9 @@ row in the manual.
 from collections.abc import Callable, Collection
 from typing import Annotated, Any, ClassVar, NamedTuple
 
-from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator, WrapValidator
+from pydantic import BaseModel, ConfigDict, GetPydanticSchema, PlainSerializer, PlainValidator, WrapValidator
 
-from telegraft.harness.message import Message, joined, prefixed
+from telegraft.harness.message import Message, Text, joined, prefixed
 
 
 class Command(NamedTuple):
@@ -62,7 +62,7 @@ class Doubt(Remark):
     def message(self, command: Command) -> Message:
         fields = dict(self)
         if self.template.endswith("{detail}"):  # which may have parts of its own
-            cause: str = prefixed(self.template.removesuffix("{detail}").format_map(fields), fields["detail"])
+            cause: Text = prefixed(self.template.removesuffix("{detail}").format_map(fields), fields["detail"])
         else:
             cause = self.template.format_map(fields)
         return joined(cause, self.remedy)
@@ -71,7 +71,12 @@ class Doubt(Remark):
         return str(self.message(command))
 
 
-Detail = Annotated[str, WrapValidator(lambda text, validate: text if isinstance(text, Message) else validate(text))]
+Detail = Annotated[
+    str | Message,
+    GetPydanticSchema(lambda _, schema_of: schema_of(str)),
+    WrapValidator(lambda text, validate: text if isinstance(text, Message) else validate(text)),
+    PlainSerializer(str),
+]
 """The free text of a doubt. Unlike a ``str`` field, it keeps the parts of a ``Message``."""
 
 

@@ -6,7 +6,7 @@ from typing import Self
 
 from pydantic import model_validator
 
-from telegraft.harness.message import Message, as_message
+from telegraft.harness.message import Message, Text, as_message
 from telegraft.harness.verdict import doubts, hints, warnings  # noqa: F401 - a code is known once it is imported
 from telegraft.harness.verdict.hints import ProcessingStopped
 from telegraft.harness.verdict.remarks import Command, Hint
@@ -77,14 +77,14 @@ class Result(ResultKeys):
         """Return the sentences of the hints of these kinds."""
         return [hint.sentence(command) for kind in kinds for hint in self.coded_hints if isinstance(hint, kind)]
 
-    def outlined(self, text: str) -> Message:
+    def outlined(self, text: Text) -> Message:
         """Return a text of this result with its parts. One without an outline is split at its first line break."""
         for outline in self.outlines:
             if outline.text == text:
-                return Message.with_parts(text, outline.summary, outline.details, outline.brief)
+                return Message(outline.text, outline.summary, outline.details, outline.brief)
         return as_message(text)
 
-    def reason_for(self, command: Command) -> str:
+    def reason_for(self, command: Command) -> Text:
         """Return the reason with advice for ``command``, which need not be the one that made the run."""
         if self.verdict == "unknown" and self.coded_doubts:
             return self.coded_doubts[0].message(command)

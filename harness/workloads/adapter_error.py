@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import trio
 
-from telegraft.harness.message import as_message, one_line
+from telegraft.harness.message import Text, as_message, one_line
 from telegraft.harness.workloads.words import Words, words_of
 from telegraft.harness.workloads.workload import Workload
 from telegraft.impl.runtime.output import leaf_exceptions
@@ -65,7 +65,7 @@ def require_json(method: object, result: object) -> None:
         raise wrong_result(method, result, f"only JSON values ({error})") from None
 
 
-def describe_mistake(error: BaseException) -> str:
+def describe_mistake(error: BaseException) -> Text:
     """Describe an error that ended a run, or return "" if it is not the adapter's."""
     if isinstance(error, AdapterError):
         return as_message(error)

@@ -2,7 +2,7 @@
 
 import copy
 import pickle
-from dataclasses import replace
+from dataclasses import astuple, replace
 from html import escape
 
 import pytest
@@ -52,7 +52,7 @@ def test_a_reason_is_a_plain_string_whose_parts_survive_copies():
     assert parts.details
     assert result.reason == f"{parts.summary}. {parts.details}"
     for other in (replace(result, seconds=0.0), copy.deepcopy(result), pickle.loads(pickle.dumps(result))):
-        assert other.message == parts
+        assert astuple(other.message) == astuple(parts)
 
 
 def test_a_replaced_reason_or_progress_wins_over_the_old_parts():

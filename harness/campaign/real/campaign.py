@@ -342,7 +342,7 @@ class CampaignRun:
         command = plan.params.replay_command(RUNS) if survey else self.campaign.command(range(seed, seed + 1))
         if isinstance(outcome, NoResult):
             if not excuse:
-                self._add_unknown(seed, as_message(outcome.reason), without_numbers(outcome.reason), command)
+                self._add_unknown(seed, as_message(outcome.reason), without_numbers(str(outcome.reason)), command)
             return False
 
         result = outcome.result
@@ -575,7 +575,7 @@ def _detail(outcome: RunOutcome, *, with_control: bool = False) -> Message:
         hints.append(sentence(result.failed_control))
     if not hints:
         return detail
-    return beginning_with(detail.summary.rstrip("."), " ".join([f"{detail.rstrip('.')}.", *hints]))
+    return beginning_with(detail.summary.rstrip("."), " ".join([f"{detail.text.rstrip('.')}.", *hints]))
 
 
 def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_faults: int) -> Reproduction:

@@ -111,7 +111,7 @@ class DayRun(ChatRun):
             if outcome.passed:
                 outcome.passed = False
                 outcome.why = message
-        found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
+        found.liveness = "; ".join(filter(None, [str(found.liveness), *too_long]))
         found.scenario_keys = self._scenario_keys()
         return found
 

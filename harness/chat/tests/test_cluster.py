@@ -103,7 +103,7 @@ async def test_a_node_that_ignores_sigterm_is_killed(
     assert not await node.stop()
     assert node.process is not None
     assert node.process.returncode == -9
-    (disorder,) = node.failures
+    (disorder,) = (failure.message.text for failure in node.failures)
     assert "node 1 did not exit within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
 
 
@@ -114,7 +114,7 @@ async def test_a_node_that_ends_with_an_error_after_sigterm_is_an_unclean_shutdo
     node = node_that("untidy")
     await node.start()
     assert not await node.stop()
-    (disorder,) = node.failures
+    (disorder,) = (failure.message.text for failure in node.failures)
     assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in disorder
 
 
@@ -154,7 +154,7 @@ async def test_crash_just_before_a_stop_or_kill_is_reported(end: str, node_that:
     await crash(node)
     await ENDS[end](cluster_under_test)
     assert node.state == "down"
-    (disorder,) = cluster_under_test.take_failures()
+    (disorder,) = (failure.message.text for failure in cluster_under_test.take_failures())
     assert "node 1 exited unexpectedly (exit code 1)" in disorder
     assert cluster_under_test.take_failures() == []
 
@@ -173,7 +173,7 @@ async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
 
     monkeypatch.setattr(node, "_signal", send)
     await node.kill()
-    (disorder,) = node.failures
+    (disorder,) = (failure.message.text for failure in node.failures)
     assert "node 1 exited unexpectedly (exit code 3)" in disorder
 
 
@@ -202,7 +202,7 @@ async def test_a_node_that_ends_by_itself_is_noticed_once(node_that: Callable[[s
     node = node_that("good")
     await node.start()
     await crash(node)
-    crashes: list[str] = []
+    crashes = []
     links = Links(dedicated_routes({1: NOWHERE}, {1: NOWHERE}))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(Cluster({1: node}, links).watch_for_crashes, crashes.append)
@@ -212,7 +212,7 @@ async def test_a_node_that_ends_by_itself_is_noticed_once(node_that: Callable[[s
         await trio.sleep(3 * CRASH_POLL_S)
         nursery.cancel_scope.cancel()
     assert len(crashes) == 1
-    assert "exit code 1" in crashes[0]
+    assert "exit code 1" in crashes[0].message.text
 
 
 @pytest.mark.long

@@ -25,7 +25,7 @@ from linearizability.shared_output.formatting import NS_PER_S, plural
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
 from telegraft.harness.checks.history_calls import recorded_faults
-from telegraft.harness.message import joined
+from telegraft.harness.message import Text, joined
 from telegraft.harness.systems.adapter_calls import AdaptiveLimit
 from telegraft.harness.systems.service.commands import Call
 from telegraft.harness.systems.system import NotDone
@@ -60,7 +60,7 @@ class Complaint(NamedTuple):
     is_steady: bool
 
     @property
-    def doubt(self) -> str:
+    def doubt(self) -> Text:
         """Why it proves nothing, or ""."""
         if self.last.status is None:
             return "it timed out; make it faster, or raise `patience_s`"
@@ -78,7 +78,7 @@ class CheckCommand(ServiceCheck):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.verdict: VerdictName = "unknown"
-        self._reason = "`check` did not run after the workload"
+        self._reason: Text = "`check` did not run after the workload"
         self._doubt: doubts.CheckUndecided | None = None
         self._complaint: Complaint | None = None
         self._last_pass: CheckCall | None = None
@@ -262,7 +262,7 @@ class CheckCommand(ServiceCheck):
             moment += ", while no fault was active"
         self._conclude("unknown", joined(f"{moment}, it {call.complaint}", call.advice))
 
-    def _conclude(self, verdict: VerdictName, reason: str) -> None:
+    def _conclude(self, verdict: VerdictName, reason: Text) -> None:
         self.verdict = verdict
         self._reason = reason
         if verdict == "unknown":
@@ -304,7 +304,7 @@ class CheckCommand(ServiceCheck):
         if not self._complaint.last.stdout:
             context += f" {ONLY_STDERR}"
         return FailedCheck(
-            detail=self._reason,
+            detail=str(self._reason),
             node=self._complaint.last.node,
             since_s=passed_ns / NS_PER_S,
             at_s=failed_ns / NS_PER_S,
@@ -318,14 +318,14 @@ class CheckCommand(ServiceCheck):
         if not self.system.description.check:
             return
         if self.verdict == "valid":
-            findings.cover(self._reason)
+            findings.cover(str(self._reason))
             findings.not_checked += self._gaps
 
         is_excused = self.verdict == "invalid" and not findings.has_anomaly(FAILED_CHECK)
         complaint = self._complaint
         keys.check = CheckOutcome(
             verdict="unknown" if is_excused else self.verdict,
-            reason=self._violation().excused if is_excused else self._reason,
+            reason=self._violation().excused if is_excused else str(self._reason),
             not_checked=self._gaps,
             passes_under_load=self._passes_under_load,
             passed_ns=self._last_pass.began_ns if self._last_pass else None,

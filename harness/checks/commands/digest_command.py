@@ -20,7 +20,7 @@ from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_between, why_not_recovered
 from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
 from telegraft.harness.cluster.topology import list_nodes
-from telegraft.harness.message import joined
+from telegraft.harness.message import Text, joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
@@ -45,7 +45,7 @@ class DigestCommand(ServiceCheck):
         super().__init__(context)
         self.verdict: VerdictName | None = None
         """It is None unless the members were compared after the workload."""
-        self._reason = "`digest` did not run after the workload"
+        self._reason: Text = "`digest` did not run after the workload"
         self._doubt: Doubt | None = None  # unless it is the usual one
         self._gaps: list[str] = []
         self._first: bytes | None = None  # the hash of what all members printed before the workload
@@ -149,7 +149,7 @@ class DigestCommand(ServiceCheck):
         self._reason = f"nothing was compared, since {cause}"
         self._gaps.append(f"`digest`, since {cause}")
 
-    async def _decide(self, comparison: Comparison) -> tuple[VerdictName, str]:
+    async def _decide(self, comparison: Comparison) -> tuple[VerdictName, Text]:
         if comparison.end is End.EQUAL and not self._has_changed:
             self._doubt = doubts.DigestUnchanged()
             return "unknown", self._doubt.template
@@ -179,7 +179,7 @@ class DigestCommand(ServiceCheck):
         faults = faults_between(self.run.folder.history, self._agreed_ns, self._differed_ns)
         outputs = self._last.outputs
         return DigestMismatch(
-            detail=self._reason,
+            detail=str(self._reason),
             outputs=outputs,
             node=self._last.outlier,
             since_s=self._agreed_ns / NS_PER_S,
@@ -194,11 +194,11 @@ class DigestCommand(ServiceCheck):
             return
         findings.not_checked += self._gaps
         if self.verdict == "valid":
-            findings.cover(self._reason)
+            findings.cover(str(self._reason))
 
         is_excused = self.verdict == "invalid" and not findings.has_anomaly(DIGEST_MISMATCH)
         keys.digest = DigestOutcome(
             verdict="unknown" if is_excused else self.verdict,
-            reason=self._violation().excused if is_excused else self._reason,
+            reason=self._violation().excused if is_excused else str(self._reason),
             outputs=self._last.outputs if self._last else {},
         )

@@ -16,7 +16,7 @@ from linearizability.values import literal, shorten
 from linearizability.values.maps import MAP_TYPES
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.history_calls import recorded_calls
-from telegraft.harness.message import as_message, joined, prefixed
+from telegraft.harness.message import Text, as_message, joined, prefixed
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import Site, System
@@ -90,7 +90,7 @@ async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, 
     return balances
 
 
-def _failure(problem: str) -> SetUpFailed:
+def _failure(problem: Text) -> SetUpFailed:
     return SetUpFailed(prefixed(f"{BANK_TOTAL} cannot begin its transfers: ", problem))
 
 

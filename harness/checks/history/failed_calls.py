@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from telegraft.harness.checks.check import Check, Found
-from telegraft.harness.message import joined, prefixed
+from telegraft.harness.message import Text, joined, prefixed
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import Comment
@@ -27,7 +27,7 @@ class FailedCalls(Check):
             advice = f"Check that {self.words.of('models')} suits the service"
             yield Comment(remark=f"{advice}. The replies come from {describe_method(self.system.ask)}")
         if kinds := self.run.recorder.never_succeeded:
-            logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
+            logs: Text = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
             if self.params.has_load and self.run.recorder.uncounted.total():
                 first = "Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
                 logs = joined(logs, first)
@@ -57,7 +57,7 @@ class Errors:
         return self._examples[alike], times
 
 
-def describe_failures(history: Path, kinds: list[str], words: Words, logs: str = NODE_LOGS) -> Found:
+def describe_failures(history: Path, kinds: list[str], words: Words, logs: Text = NODE_LOGS) -> Found:
     errors: dict[str, Errors] = defaultdict(Errors)
     with history.open("rb") as lines:
         for line in lines:

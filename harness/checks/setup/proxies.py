@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import cast
 
 from telegraft.harness.checks.check import Check, Found
-from telegraft.harness.message import joined
+from telegraft.harness.message import Text, joined
 from telegraft.harness.run.bypass_detection import udp_socket
 from telegraft.harness.run.shared_proxies import SharedProxies
 from telegraft.harness.verdict import doubts
@@ -28,7 +28,7 @@ class Proxies(Check):
         attributed = {(flow.target, flow.socket) for flow in flows if flow.source}
         return sorted(str(flow) for flow in flows if flow.source or (flow.target, flow.socket) not in attributed)
 
-    def _problems(self) -> Iterator[str]:
+    def _problems(self) -> Iterator[Text]:
         links = self.cluster.links
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
         named = [] if self.system.own_network else self._bypasses(cast("SharedProxies", links))

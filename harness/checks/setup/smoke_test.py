@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from telegraft.harness.checks.check import Check
-from telegraft.harness.message import as_message, joined
+from telegraft.harness.message import Text, as_message, joined
 from telegraft.harness.params.base import DEFAULT_NODES, SYSTEM_FILES
 from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.run.system_params import SystemParams
@@ -38,7 +38,7 @@ class Smoke(Check):
             found.append(hints.NoLeaderFound(detail=findings.leader_problem))
 
         checked = "`check` passed" if self.params.has_load else "every reply was correct"
-        headline: str = joined(f"{self.words.name} works and {checked}", "No faults were injected")
+        headline: Text = joined(f"{self.words.name} works and {checked}", "No faults were injected")
         if findings.history_check.verdict == "invalid":
             found.append(hints.AdapterSuspected(is_toml_file=self.params.adapter.endswith(".toml")))
             headline = ""
@@ -55,7 +55,7 @@ class Smoke(Check):
             found = [hint for hint in found if not isinstance(hint, hints.AdapterSuspected)]
         keys.adapter = SmokeTest(
             works=works,
-            headline=headline,
+            headline=str(headline),
             hints=[hint.sentence(NO_COMMAND) for hint in found],
             go_on=next_command(self.params, self.system, self.run.folder.root) if works and headline else "",
         )

@@ -84,7 +84,7 @@ async def test_a_script_that_exits_is_reported_with_its_status_and_leaves_no_ser
         servers = await servers_in(node.log_path)
         node.processes[0].send_signal(number)
         await until(node.note_crash)
-        assert f"exited unexpectedly ({ending})" in node.crashed
+        assert f"exited unexpectedly ({ending})" in str(node.crashed)
         assert not any(map(psutil.pid_exists, servers))
 
 
@@ -153,7 +153,7 @@ async def test_output_that_exceeds_a_pipe_is_complete_when_the_exit_is_reported(
     node = SupervisedNode(1, tmp_path / "log", lambda: [["seq", "200000"]])
     await run_until_exit(node)
     assert node.log_path.read_text().split() == [str(n) for n in range(1, 200_001)]
-    assert node.crashed.endswith("200000")
+    assert str(node.crashed).endswith("200000")
 
 
 @pytest.mark.parametrize(
@@ -162,8 +162,8 @@ async def test_output_that_exceeds_a_pipe_is_complete_when_the_exit_is_reported(
 async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_explained):
     node = SupervisedNode(1, tmp_path / "log", lambda: [["sh", "-c", script]])
     await run_until_exit(node)
-    assert "exited unexpectedly" in node.crashed
-    assert ("a wrapper that stays" in node.crashed) == is_explained
+    assert "exited unexpectedly" in str(node.crashed)
+    assert ("a wrapper that stays" in str(node.crashed)) == is_explained
 
 
 CARELESS_CALLER = """

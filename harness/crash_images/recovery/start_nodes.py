@@ -320,7 +320,7 @@ class Recovery:
             result = await self._check.wait_for_pass(number, self._slow_s)
         if isinstance(result, Complaint):
             self._require_running("read its data")
-            error = result.doubt or result.last.complaint
+            error = str(result.doubt) or result.last.complaint
             symptom = Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last)), node=number)
             is_strict = self._check.system.description.check_always
             raise _Stuck(symptom._replace(is_wrong_answer=is_strict and result.last.has_rows and not result.doubt))

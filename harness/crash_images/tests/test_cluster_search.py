@@ -34,7 +34,7 @@ def run(tmp_path, monkeypatch, without_threads):
         await check.before_faults()
         await check.before_stop()
         found = check._outcome.findings
-        doubts = " ".join(doubt.detail for doubt in check._doubts)
+        doubts = " ".join(str(doubt.detail) for doubt in check._doubts)
         return SimpleNamespace(
             verdict=" ".join(finding.anomaly for finding in found) or ("unknown" if doubts else "valid"),
             blamed=[(finding.node, finding.cannot) for finding in found],

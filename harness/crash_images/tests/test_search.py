@@ -32,7 +32,7 @@ def search(tmp_path, monkeypatch, without_threads):
         await check.before_faults()
         await check.before_stop()
         found = check._outcome.findings
-        doubts = " ".join(doubt.detail for doubt in check._doubts)
+        doubts = " ".join(str(doubt.detail) for doubt in check._doubts)
         verdict = " ".join(anomaly_of(failures[0]) for failures in found) or ("unknown" if doubts else "valid")
         return SimpleNamespace(
             verdict=verdict,

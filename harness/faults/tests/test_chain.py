@@ -60,7 +60,7 @@ async def run_chain(here, chain, flow, limit_s=60):
     assert not any(link.delay_s for link in links.values())
     assert nemesis.problems == []
     assert not here.cluster.nodes[3].may_exit
-    return seen, nemesis.notes
+    return seen, list(map(str, nemesis.notes))
 
 
 @pytest.mark.parametrize("flow", [PUSHED, PULLED])

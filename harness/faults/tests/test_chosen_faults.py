@@ -141,7 +141,7 @@ async def test_link_faults_affect_only_the_chosen_ports(family, kind, used, unus
     nemesis = Nemesis(Schedule(1, 4, (fault,)), Target(cluster, lambda: 2, (used,)), Recorder(io.BytesIO(), lanes=1))
     await nemesis.run()
     assert not nemesis.effective
-    assert f"has used the ports {used}" in nemesis.notes[0]
+    assert f"has used the ports {used}" in str(nemesis.notes[0])
 
     def is_affected():
         return any(link.delay_s or not link.valves[Direction.FORWARD].is_open for link in links)

@@ -84,7 +84,7 @@ async def run_episodes(*, hurried=50, needs_leader=False, healthy_times=math.inf
         nursery.cancel_scope.cancel()
     assert {node.state for node in nodes.values()} == {"up"}
     assert not seen.is_hurrying
-    seen.notes = " ".join(nemesis.notes)
+    seen.notes = " ".join(map(str, nemesis.notes))
     return seen
 
 

@@ -179,7 +179,7 @@ async def test_second_outage_hits_one_tier_if_a_caller_has_exited_in_the_first(a
     first, second = (fault.order[: fault.count] for fault in application.nemesis.schedule.faults)
     assert first == (*DB, 6)
     assert second in ([DB, (6,)] if exits else [first])
-    assert any("worker1 exited" in note for note in application.nemesis.notes) == exits
+    assert any("worker1 exited" in str(note) for note in application.nemesis.notes) == exits
 
 
 def test_replay_does_not_require_an_outage_without_chosen_victims():

@@ -85,7 +85,7 @@ def test_an_undecided_history_has_its_cause_in_the_headline(run):
 
 def test_a_log_follows_the_headline_and_its_crash_is_not_listed_again(run, monkeypatch):
     monkeypatch.setattr(doubts.AllNodesExited, "template", "no node is left. Cause: {detail}")
-    run._note_crash(Failure.of(2, CRASH))
+    run._note_crash(Failure(2, CRASH))
     run.add_doubt(doubts.AllNodesExited(detail=CRASH))
     lines = screen(stored(run))
     assert lines[0].endswith("Cause: node 2 is gone. Exit status 9.")
@@ -96,7 +96,7 @@ def test_a_log_follows_the_headline_and_its_crash_is_not_listed_again(run, monke
 @pytest.mark.parametrize("check", [USUAL, HistoryCheck("invalid", "a read is stale")])
 def test_a_list_shows_a_crash_without_its_log(run, check):
     run.interrupted = True
-    run._note_crash(Failure.of(2, CRASH))
+    run._note_crash(Failure(2, CRASH))
     (line,) = [line for line in screen(stored(run, check)) if "node 2" in line]
     assert line.endswith(" node 2 is gone. Exit status 9")
 

@@ -141,7 +141,7 @@ async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_w
         await node.start()
         while not node.note_crash():
             await trio.sleep(0.01)
-        assert "(exit code 1) after the harness had refused io_setup (kernel AIO)" in node.failures[0].summary
+        assert "(exit code 1) after the harness had refused io_setup (kernel AIO)" in node.failures[0].message.summary
         assert "io_setup" in node.refusal_before_exit
         await check.start_again(cluster, ())
     finally:

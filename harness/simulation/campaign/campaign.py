@@ -26,7 +26,7 @@ from linearizability.verdict import Verdict
 from telegraft.harness.campaign.campaign_verdict import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
 from telegraft.harness.campaign.processes import NoResult, Results, Runner
 from telegraft.harness.campaign.versions import versions
-from telegraft.harness.message import beginning_with, joined
+from telegraft.harness.message import Text, beginning_with, joined
 from telegraft.harness.saved_runs.run_folder import RunFolder, saving_evidence
 from telegraft.harness.saved_runs.user_code import save_code
 from telegraft.harness.simulation.campaign.corpus import Corpus
@@ -266,7 +266,7 @@ def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, fo
     """Add one seed's result to ``summary``. Save its plan for replay if it has no result or is a listed failure."""
     if isinstance(result, NoResult):
         path = _save(plan, None, folder)
-        summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, replay_command(path)))
+        summary.without_result.append(SeedWithoutResult(plan.seed, str(result.reason), replay_command(path)))
         return
 
     summary.count_work(result.faults, result.operations, result.cpu_s)
@@ -343,7 +343,7 @@ def replay_command(path: Path) -> str:
     return shlex.join(["telegraft", "harness", "replay", portable(path)])
 
 
-def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
+def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, Text]:
     """Return the verdict and its reason for a campaign whose seeds all passed.
 
     The verdict is unknown if a required event never occurred, or if a workload or a check did not run.

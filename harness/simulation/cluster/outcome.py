@@ -10,7 +10,7 @@ from typing import Literal
 import msgspec
 import trio
 
-from telegraft.harness.message import Message
+from telegraft.harness.message import Message, Text
 from telegraft.harness.simulation.cluster.blame import is_simulator_error
 from telegraft.harness.simulation.code_coverage import BlockId
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
@@ -95,10 +95,10 @@ class Journal:
         if has_occurred:
             self.coverage[event] += 1
 
-    def fail(self, name: str, detail: str, evidence: tuple[Event, ...] = (), traceback: str = "") -> None:
+    def fail(self, name: str, detail: Text, evidence: tuple[Event, ...] = (), traceback: str = "") -> None:
         """Record a violation of the property ``name`` and end the run. Does not raise, so observers may call it."""
         if self.failure is None:
-            summary = str(detail.summary) if isinstance(detail, Message) and detail.details else ""
+            summary = detail.summary if isinstance(detail, Message) and detail.details else ""
             self.failure = Failure(name, str(detail), self._clock.now, evidence, traceback, summary)
             self.cancel_scope.cancel()
 

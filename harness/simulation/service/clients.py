@@ -11,7 +11,7 @@ from typing import Any, NoReturn, get_args
 import trio
 from msgspec import msgpack
 
-from telegraft.harness.message import joined
+from telegraft.harness.message import Text, joined
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.cluster.machines import MAX_CLOCK_ERROR_MS, START_MS
 from telegraft.harness.simulation.cluster.outcome import Journal
@@ -93,7 +93,7 @@ class ServiceClients:
             return
         if error in self._query_errors:
             name = diagnosis.EXCEPTION
-            detail = f"a query raises {described(error)}, and the operations do not catch that"
+            detail: Text = f"a query raises {described(error)}, and the operations do not catch that"
         elif diagnosis.is_failed_assertion(error):
             name = diagnosis.ASSERTION
             detail = f"the operations of client {client.number} raise {described(error)}"

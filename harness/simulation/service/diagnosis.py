@@ -8,6 +8,8 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
+from telegraft.harness.message import Text
+
 NOT_DETERMINISTIC = "not-deterministic"
 SHARED_STATE = "shared-state"
 READ_CHANGES_STATE = "read-changes-state"
@@ -41,7 +43,7 @@ class ServiceUnusable(ValueError):
 class Diagnosis(Exception):
     """A violation of the property ``name``. ``cause`` is the user's exception, if there was one."""
 
-    def __init__(self, name: str, detail: str, cause: BaseException | None = None) -> None:
+    def __init__(self, name: str, detail: Text, cause: BaseException | None = None) -> None:
         super().__init__(detail)
         self.name = name
         self.detail = detail

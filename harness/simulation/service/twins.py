@@ -12,7 +12,7 @@ from itertools import islice
 from random import Random
 from typing import Any
 
-from telegraft.harness.message import joined
+from telegraft.harness.message import Text, joined
 from telegraft.harness.simulation.service import diagnosis
 from telegraft.harness.simulation.service.attributes import changes, contents_of, shared_values
 from telegraft.harness.simulation.service.diagnosis import Diagnosis, described
@@ -206,7 +206,7 @@ class Twins:
             return Diagnosis(diagnosis.INCOMPLETE_SNAPSHOT, symptom)  # the state is opaque, such as a database
         return self.not_deterministic(symptom + listed(clues.values()))
 
-    def not_deterministic(self, symptom: str) -> Diagnosis:
+    def not_deterministic(self, symptom: Text) -> Diagnosis:
         if self._calls.suspects:
             symptom = joined(symptom, f"The code calls {', '.join(islice(self._calls.suspects, MAX_NAMED))}")
         return Diagnosis(diagnosis.NOT_DETERMINISTIC, symptom)

@@ -361,9 +361,9 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
     assert await missing(replaced.format("return False"), "exit code 2") == ": node 1 exited unexpectedly"
     assert trio.current_time() == began_s
     output = await missing(replaced.format("return {}['role']"))
-    assert output.startswith(" within 60 s. `is_healthy` of the adapter failed: KeyError: 'role' (")
+    assert str(output).startswith(" within 60 s. `is_healthy` of the adapter failed: KeyError: 'role' (")
     output = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
-    assert output.startswith(" within 90 s.")
+    assert str(output).startswith(" within 90 s.")
 
 
 # --- what is known of an operation's end ---------------------------------------------------------------------------

@@ -7,6 +7,7 @@ from typing import get_args, get_origin
 import pytest
 import typer.main
 
+from telegraft.harness.message import Message, joined
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.verdict.hints import FaultsNotTried, TryAgain
 from telegraft.harness.verdict.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
@@ -22,6 +23,8 @@ SHOWING = ("demo", "verify", "harness replay", "harness day", "harness shrink", 
 def values_of(annotation):
     if Remark in get_args(annotation) or any(Remark in get_args(inner) for inner in get_args(annotation)):
         return [None, TryAgain()]
+    if annotation == str | Message:
+        return ["{text}", joined("{text}", "{advice}")]
     if annotation == list[int]:
         return [[1, 2]]
     if annotation == dict[int, str]:

@@ -41,7 +41,7 @@ def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, i
     outcome = supervised({"verdict": verdict}, interrupted=interrupted, deadline=deadline)
     if interrupted and verdict != "invalid":
         assert isinstance(outcome, NoResult)
-        assert ("canceled at the time limit" in outcome.reason) == (deadline == 0)
+        assert ("canceled at the time limit" in str(outcome.reason)) == (deadline == 0)
     else:
         assert (outcome.result.verdict, outcome.folder.exists()) == (verdict, True)
 

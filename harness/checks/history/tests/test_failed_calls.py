@@ -30,5 +30,5 @@ def test_errors_that_differ_only_in_numbers_count_together(tmp_path, timed_out, 
         check.run.recorder.complete(0, ending, {"detail": detail, "timed_out": timed_out})
     [doubt] = check.judge(VALID)
     assert (doubt.operation, doubt.calls, doubt.times, doubt.error) == ("add", 3, 2, "row 1")
-    assert advice in doubt.detail
+    assert advice in str(doubt.detail)
     assert "adapter" not in doubt.sentence(HARNESS_RUN)

@@ -25,7 +25,7 @@ def test_toml_user_is_not_sent_to_an_adapter(tmp_path):
     check = check_of(Proxies, cluster_of(has_client_traffic=False), service(tmp_path))
     record(check, tmp_path, [("read", "a", None, 1)])
     [doubt] = check.judge(VALID)
-    assert not any(word in doubt.detail for word in ("adapter", "`connect`"))
+    assert not any(word in str(doubt.detail) for word in ("adapter", "`connect`"))
 
 
 @pytest.mark.parametrize(("tiers", "expected"), [({}, "unknown proxies-bypassed"), ({"db": 1}, "valid")])

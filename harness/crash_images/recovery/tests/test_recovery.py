@@ -121,7 +121,7 @@ async def test_final_reads_no_longer_count_if_a_second_recovery_fails(tmp_path, 
 
     monkeypatch.setattr(SystemRun, "_check_recovery", recover_twice)
     run = await damaged_run(Table(), {}, tmp_path)
-    assert "did not recover" in run.liveness
+    assert "did not recover" in str(run.liveness)
     assert not run._check_context.has_read_everything
 
 

@@ -146,7 +146,7 @@ async def test_the_report_names_the_member_and_where_to_look(crashed, tmp_path, 
 async def test_members_are_blamed_only_while_a_majority_serves(size, victims, found, crashed, autojump_clock):
     check = await crashed(victims=victims, size=size)
     assert await blamed(check) == found
-    assert ("No majority" in check.run.liveness) == (not found)
+    assert ("No majority" in str(check.run.liveness)) == (not found)
 
 
 async def test_no_update_is_sent_while_members_are_watched(crashed, autojump_clock):
@@ -173,7 +173,7 @@ async def test_peers_must_serve_until_the_end(refuses, reason, crashed, autojump
 
     check = await crashed(delay)
     assert await blamed(check) == []
-    assert reason in check.run.liveness
+    assert reason in str(check.run.liveness)
 
 
 DELAYS = {
@@ -192,7 +192,7 @@ async def test_a_member_that_rejoins_or_fails_a_control_is_no_violation(name, cr
     delay, reason = DELAYS[name]
     check = await crashed(delay)
     assert await blamed(check) == []
-    assert reason in check.run.liveness
+    assert reason in str(check.run.liveness)
 
 
 async def test_the_control_misses_as_many_updates_as_the_member(crashed, autojump_clock):
@@ -202,14 +202,14 @@ async def test_the_control_misses_as_many_updates_as_the_member(crashed, autojum
     check = await crashed(delay)
     check.run.recorder.ledger.updates += 30
     assert await blamed(check) == []
-    assert "on new files either" in check.run.liveness
+    assert "on new files either" in str(check.run.liveness)
 
 
 async def test_a_member_is_not_blamed_if_the_control_cannot_miss_as_many_updates(crashed, autojump_clock):
     check = await crashed()
     check.run.recorder.ledger.updates += 10**6
     assert await blamed(check) == []
-    assert "of 1,000,000 updates" in check.run.liveness
+    assert "of 1,000,000 updates" in str(check.run.liveness)
 
 
 @pytest.mark.parametrize("joins_once", [False, True])
@@ -241,7 +241,7 @@ async def test_a_member_that_catches_up_is_neither_blamed_nor_restarted(sign, cr
         nursery.start_soon(catch_up)
         assert await blamed(check) == []
         nursery.cancel_scope.cancel()
-    assert sign in check.run.liveness
+    assert sign in str(check.run.liveness)
     assert node.state == "up"
 
 

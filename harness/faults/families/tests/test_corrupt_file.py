@@ -126,7 +126,7 @@ async def test_only_a_damaged_node_may_refuse_to_start(tmp_path, autojump_clock)
         node.comes_back = False
     nemesis = await executed(here, plan("corrupt-file", "truncate"))
     assert (nemesis.problems, here.cluster.serving) == ([], {1, 3})
-    assert "node 2 does not come back" in nemesis.notes[-1]
+    assert "node 2 does not come back" in str(nemesis.notes[-1])
     await here.cluster.nodes[1].kill()
     with pytest.raises(NodeFailed, match=r"^node 1 does not come back$"):
         await here.cluster.start([1, 2])

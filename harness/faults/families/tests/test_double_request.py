@@ -96,7 +96,7 @@ class Application:
             nursery.start_soon(lambda: self.repeat(*requests, times=9999, pause_s=pause_s))
             await nemesis.run()
             nursery.cancel_scope.cancel()
-        return recorder.ledger.entries[0], " ".join(nemesis.notes), trio.current_time() - began_s
+        return recorder.ledger.entries[0], " ".join(map(str, nemesis.notes)), trio.current_time() - began_s
 
 
 @pytest.fixture

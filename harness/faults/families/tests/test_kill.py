@@ -103,7 +103,7 @@ async def test_faults_skip_their_further_crashes_while_aiming_has_taken_longer_t
     nemesis = Nemesis(Schedule(1, 6, faults), target(), Recorder(io.BytesIO(), lanes=1))
     await nemesis.run()
     assert nemesis.fired == {"kill": 6}
-    assert sum("then restart" in note for note in nemesis.notes) == 2
+    assert sum("then restart" in str(note) for note in nemesis.notes) == 2
 
 
 @pytest.mark.long

@@ -228,7 +228,7 @@ def diagnose(machine, **options):
 def test_mistake_in_state_machine_is_named(machine, name, clue):
     _, found = diagnose(machine)
     assert found.name == name, found.detail
-    assert clue in found.detail
+    assert clue in str(found.detail)
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_mistake_in_state_machine_is_named(machine, name, clue):
 def test_upgrade_that_old_nodes_cannot_follow_is_named(upgrade, clue):
     _, found = diagnose(Toggles, upgrade=upgrade)
     assert found.name == "incompatible-upgrade"
-    assert clue in found.detail
+    assert clue in str(found.detail)
 
 
 @pytest.mark.long
