@@ -1,6 +1,6 @@
 """Fault-injection tests, deterministic simulation and benchmarks of running clusters.
 
-Start at ``one_run.py``, which shows a run from its options to its verdict. Each part imports only those below it:
+Start at ``run/one_run.py``, which shows a run from its options to its verdict. Each part imports only those below it:
 
     cli/              the commands, one in each file
     verify/           ``telegraft verify``: runs the project's own checks, and reports them together
@@ -9,11 +9,9 @@ Start at ``one_run.py``, which shows a run from its options to its verdict. Each
     simulation/       whole clusters in one process, in virtual time
     chat/             Telegraft itself as a system under test
     campaign/         many seeds in parallel, and the shrinking of a failure
-    one_run.py        the steps of one run, in order
-    system_runs/      a run of any ``System``, and the list of its checks
+    run/              one run, whatever it tests: its options, its phases and its display
     crash_images/     starts nodes on the files that a crash would have left
     checks/           what a run observes besides the history's check against its model
-    run/              the phases of a run, its options and its progress display
     report/           the last screen of a run, and report.html
     systems/          the ``System`` interface, the built-in adapters, and services described in TOML
     saved_runs/       writes and loads run folders

@@ -23,8 +23,8 @@ from telegraft.harness.bench.framework import (
     launch,
     python,
 )
+from telegraft.harness.cluster.machine_load import process_cpu_s
 from telegraft.harness.cluster.machines.private_network import describe_obstacle
-from telegraft.harness.run.machine_load import process_cpu_s
 
 OURS = "ours"
 BASELINE = "baseline"

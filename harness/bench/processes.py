@@ -9,8 +9,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.cluster.machine_load import process_cpu_s
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.harness.run.machine_load import process_cpu_s
 
 IDLE_SHARE = 0.1
 """Nodes are idle while they use on average less than this share of a core."""

@@ -104,7 +104,7 @@ class ChatParams(NodeParams):
         demo = ChatParams.of_demo(
             seed=self.seed, bug=self.bug, duration_s=self.duration_s, nodes=self.nodes, trace=self.trace
         )
-        if command != Params.replay_command(demo.model_copy(update={"workdir": self.workdir}), out):
+        if command != Params.replay_command(demo.changed(workdir=self.workdir), out):
             return command
 
         parts = ["telegraft", "demo", "--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
@@ -132,7 +132,7 @@ class PluginParams(NodeParams):
         return MIXES[self.model]
 
     def with_local_code(self, file: str, finder: OptionFinder) -> Self:
-        return self.model_copy(update={"state_machine": file})
+        return self.changed(state_machine=file)
 
     def saved(self) -> dict[str, Any]:
         return super().saved() | {"state_machine": portable(self.state_machine, self.workdir)}

@@ -2,7 +2,7 @@
 
 Every run with proxies builds its cluster from this class. ``--system chat`` uses the generic workloads, with one chat
 per key and one message per value: a register is the newest message of its chat, and a set is all of them. Without
-``--system``, the chat's own workload and oracle are used (``telegraft.harness.chat.run``).
+``--system``, the chat's own workload and oracle are used (``telegraft.harness.chat.clients``).
 """
 
 import os
@@ -29,7 +29,7 @@ from telegraft.harness.chat.cluster import (
     prepare_node,
 )
 from telegraft.harness.cluster.network.links import CLIENTS, Links
-from telegraft.harness.run.system_cluster import prepare as prepare_system
+from telegraft.harness.systems.clusters.system_cluster import prepare as prepare_system
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, System
 from telegraft.impl.chat.out_of_process.server import address_of
@@ -286,7 +286,7 @@ async def prepare(
     terminal that learns the nodes from each other stays at the guests' addresses. Other clients get ``client_urls``.
 
     See ``NodeSettings`` for the other arguments; ``instruments`` are passed to
-    ``telegraft.harness.run.system_cluster.prepare``."""
+    ``telegraft.harness.systems.clusters.system_cluster.prepare``."""
     options = dict(options or {})
     guests = Links({(CLIENTS, node, GUEST_PORT): (HOST, 0) for node in range(1, nodes + 1) if has_guests})
     await guests.open()

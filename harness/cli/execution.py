@@ -18,9 +18,9 @@ from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, p
 from telegraft.model_checks.ci_options import check_name
 lazy from linearizability.shared_output.streams import OutputLost, writing_to
 lazy from telegraft.harness.faults.schedule import Schedule
-lazy from telegraft.harness.one_run import run, run_class
 lazy from telegraft.harness.report.summary import details_text, headline_text, show
 lazy from telegraft.harness.run.display import LiveDisplay, PlainLines
+lazy from telegraft.harness.run.one_run import run
 lazy from telegraft.harness.run.run_setup import enter_network
 lazy from telegraft.harness.systems.registry import SystemUnusable
 lazy from telegraft.harness.verdict.remarks import Command
@@ -49,9 +49,7 @@ def execute_run(
     display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(log)
     try:
         enter_network(params)
-        outcome = trio.run(
-            partial(run, params, out, display, run_class(params), report=report, schedule=schedule, command=command)
-        )
+        outcome = trio.run(partial(run, params, out, display, report=report, schedule=schedule, command=command))
     except KeyboardInterrupt:
         typer.echo("interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED

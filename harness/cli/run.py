@@ -58,7 +58,7 @@ lazy from telegraft.harness.campaign.real.searches import searches_of
 lazy from telegraft.harness.campaign.real.shapes import campaign_params
 lazy from telegraft.harness.campaign.real.survey import Survey
 lazy from telegraft.harness.chat.options import check_workload
-lazy from telegraft.harness.run.run_setup import check_shape, with_schedule_file, with_system
+lazy from telegraft.harness.run.run_setup import check_shape, params_of_system, with_schedule_file
 lazy from telegraft.harness.systems.registry import describe_systems
 
 DRAWN = "or drawn in a campaign"
@@ -265,44 +265,36 @@ def run_command(
     named_families = tuple(family for family in families if family in fault_names)
     load = {"clients": clients, "rate_per_client": rate}
     given_load: dict[str, Any] = {field: value for field, value in load.items() if value is not None}
-    subject: dict[str, Any] = {
-        "kind": "run",
-        "bug": validate_bug(bug),
-        "sessions": sessions or secured or bug in IN_SESSIONS,
-        "secured": secured,
+    given = given_load | {
+        "name": name,
+        "seed": choose_seed(seed),
+        "duration_s": duration,
+        "shape": parse_shape(shape or []),
+        "faults": families,
+        "named_faults": named_families,
+        "targets": parse_targets(targets),
+        "fault_duration_s": parse_fault_duration(fault_duration),
+        "fault_ports": split_names(fault_ports),
+        "lose_unsynced": lose_unsynced,
+        "unsynced_loss": unsynced_loss or "all",
+        "file_system": file_system,
+        "trace": trace,
+        "fail_fast": fail_fast,
     }
-    if chats is not None:
-        subject["chats"] = chats
-    if state_machine is not None:
-        subject |= {"kind": "state-machine", "state_machine": str(state_machine.resolve())}
+    if "--nodes" in typed or schedule:  # otherwise the default depends on the faults
+        given["nodes"] = nodes
+
     if system:
-        subject = {"kind": "system", "adapter": system, "model": model, "operations": ()}
-    params = validated_params(
-        **subject,
-        name=name,
-        seed=choose_seed(seed),
-        duration_s=duration,
-        nodes=nodes,
-        **given_load,
-        shape=parse_shape(shape or []),
-        faults=families,
-        named_faults=named_families,
-        targets=parse_targets(targets),
-        fault_duration_s=parse_fault_duration(fault_duration),
-        fault_ports=split_names(fault_ports),
-        lose_unsynced=lose_unsynced,
-        unsynced_loss=unsynced_loss or "all",
-        file_system=file_system,
-        trace=trace,
-    )
-    if system:
-        params = with_system(params, system, model, option or [], adapter_faults)
-        params = params.model_copy(update={"fail_fast": fail_fast})
-    has_only_images = params.crash_states and params.faults == params.image_faults and not schedule
-    if has_only_images and "--nodes" not in typed:
-        params = params.model_copy(update={"nodes": 1})
+        params = params_of_system(system, model, option or [], given, adapter_faults)
+    else:
+        given |= {"bug": validate_bug(bug), "sessions": sessions or secured or bug in IN_SESSIONS, "secured": secured}
+        if chats is not None:
+            given["chats"] = chats
+        if state_machine is not None:
+            given["state_machine"] = str(state_machine.resolve())
+        params = validated_params("state-machine" if state_machine else "run", **given)
     if unsynced_loss is not None:
-        implied = params.model_copy(update={"lose_unsynced": True})
+        implied = params.changed(lose_unsynced=True)
         if not with_schedule_file(implied, schedule).has_power_faults:
             params = implied
     check_shape(params)

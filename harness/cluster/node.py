@@ -549,6 +549,24 @@ class SupervisedCluster[N: SupervisedNode]:
     def node_ids(self) -> tuple[int, ...]:
         return tuple(sorted(self.nodes))
 
+    @property
+    def traced_disks(self) -> dict[int, TracedDisk]:
+        return {number: node.traced_disk for number, node in self.nodes.items() if node.traced_disk is not None}
+
+    def processes(self) -> list[int]:
+        """Return the PIDs of the tracers and the started nodes."""
+        tracers = (disk.process.pid for disk in self.traced_disks.values() if disk.process is not None)
+        return [*tracers, *(pid for node in self.nodes.values() for pid in node.pids)]
+
+    def command_lines(self) -> dict[str, list[list[str]]]:
+        """Return the commands of each node's first start. Bytes that JSON cannot hold are escaped."""
+        return {
+            str(number): [
+                [os.fsencode(word).decode(errors="backslashreplace") for word in line] for line in node.first_commands
+            ]
+            for number, node in self.nodes.items()
+        }
+
     def listen_addresses(self, node_id: int) -> set[tuple[str, int]]:
         """Return the addresses that a node binds."""
         return {link.target for (_, target, _), link in self.links.routes.items() if target == node_id}

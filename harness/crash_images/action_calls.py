@@ -13,12 +13,13 @@ from itertools import cycle
 
 import trio
 
-from telegraft.harness.checks.check import Context
+from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.tracer.messages import Take
 from telegraft.harness.faults.families.action import CallAction
 from telegraft.harness.faults.family import FaultMissed, Target, format_nodes
 from telegraft.harness.faults.nemesis import RETRIES
 from telegraft.harness.verdict.result_keys import CrashFinding
+from telegraft.harness.workloads.recorder import Recorder
 
 PAUSE_S = 1.0
 """Before each call."""
@@ -40,9 +41,11 @@ class _Call:
 
 
 class ActionCalls:
-    def __init__(self, context: Context) -> None:
-        self._run = context.run
-        families = (context.params.families[name] for name in context.params.actions)
+    def __init__(self, run: SystemView, recorder: Recorder) -> None:
+        self._run = run
+        self._recorder = recorder
+        self._target: Target | None = None
+        families = (run.params.families[name] for name in run.params.actions)
         self._actions = [family for family in families if isinstance(family, CallAction)]
         self._calls: list[_Call] = []
         self._turns: Counter[str] = Counter()
@@ -67,7 +70,8 @@ class ActionCalls:
                         await self._take_turn(action)
         self._has_ended.set()
 
-    def begin(self) -> None:
+    def begin(self, target: Target) -> None:
+        self._target = target
         self._has_begun.set()
 
     def cancel(self) -> None:
@@ -81,9 +85,8 @@ class ActionCalls:
 
     async def _take_turn(self, action: CallAction) -> None:
         run = self._run
-        assert run.cluster is not None
-        assert run.observer is not None
-        target = run.fault_target(run.cluster, run.observer)
+        target = self._target
+        assert target is not None
         members = [number for number, node in run.cluster.nodes.items() if node.state == "up"]
         if not members:
             return
@@ -106,7 +109,7 @@ class ActionCalls:
 
     async def _call(self, action: CallAction, member: int, target: Target) -> bool:
         """Record the call as a fault, and return whether it has succeeded."""
-        recorder = self._run.recorder
+        recorder = self._recorder
         description = f"{action.name} on {format_nodes((member,), target)}"
         value = {"kind": "one", "nodes": [member], "description": description}
         entry = recorder.ledger.start(action.name, description)

@@ -10,9 +10,11 @@ from functools import partial
 import trio
 
 from linearizability.shared_output.formatting import plural
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.checks.nodes.disks import printable
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
@@ -33,20 +35,21 @@ from telegraft.harness.crash_images.trials import Trial, Trials, Undecided
 from telegraft.harness.faults.episodes import is_episode
 from telegraft.harness.faults.families.crash_images import CrashImages as Family
 from telegraft.harness.faults.families.start_errors import StartErrors
+from telegraft.harness.faults.family import Target
 from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.message import Text, as_message, joined
 from telegraft.harness.report.crash_findings import FOLDER, announcement, coverage, progress
-from telegraft.harness.run.disk_findings import printable
-from telegraft.harness.run.system_cluster import SystemCluster
-from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import MIN_SUCCEEDED, Findings
+from telegraft.harness.verdict.decide import MIN_SUCCEEDED
 from telegraft.harness.verdict.doubts import FaultNotSupported, ImagesLeft, ImagesUndecided, StartErrorsLeft
+from telegraft.harness.verdict.findings import Covered, NotChecked
 from telegraft.harness.verdict.hints import SearchEndedEarly
 from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.verdict.result_keys import CrashOutcome, SystemKeys
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 
 SEARCH_PATIENCES = 10
 """The time limit of the search on an idle machine, as a multiple of ``patience_s``. Half is enough after a finding."""
@@ -85,10 +88,23 @@ PROGRESS_INTERVAL_S = 5.0
 POLL_S = 0.1
 
 
-class CrashImages(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._disk: TracedDisk | ClusterDisks | None = None  # if the family is selected
+class CrashImages(SystemCheck):
+    """These are faults as well as a check, so they get the ``recorder``, as the nemesis does."""
+
+    def __init__(
+        self,
+        run: SystemView,
+        system: System,
+        check: CheckCommand | None,
+        digest: DigestCommand | None,
+        recorder: Recorder,
+        deadline: float,
+        until_end: ExitStack,
+    ) -> None:
+        """``deadline`` is the Unix time at which a campaign interrupts the run."""
+        super().__init__(run, system)
+        self._ledger = recorder.ledger
+        self._deadline = deadline
         self._is_cluster = self.params.nodes > 1
         self._updates_at_kill: dict[int, int] = {}  # of the nodes that are down
         self._missed_updates = 0
@@ -97,20 +113,20 @@ class CrashImages(Check):
         self._entries: dict[str, Entry] = {}  # by family
         self._takes_places = Family.name in self.params.image_faults
         self._fails_calls = StartErrors.name in self.params.image_faults
-        self._actions = ActionCalls(context)
+        self._actions = ActionCalls(run, recorder)
         self._is_at_starts = False
         self._has_ended_early = False  # at a finding
         self._was_aborted = False  # since no image can be judged
         self._outcome: CrashOutcome | None = None
         self._doubts: list[Doubt] = []
-        has_check = isinstance(self.system, DescribedService) and self.system.description.check
-        self._check = context.need(CheckCommand) if has_check else None
-        self._digest = context.need(DigestCommand) if isinstance(self.system, DescribedService) else None
+        self._check = check if check and check.system.description.check else None
+        self._digest = digest
+        self._disk = self._set_up_disks(until_end)  # if the family is selected
 
-    def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
-        disks = {number: node.traced_disk for number, node in cluster.nodes.items() if node.traced_disk}
+    def _set_up_disks(self, until_end: ExitStack) -> TracedDisk | ClusterDisks | None:
+        disks = self.cluster.traced_disks
         if not (self.params.crash_states and disks):
-            return
+            return None
         for disk in disks.values():
             # Losing the files of the first start would fail every image alike, and so hide all else.
             disk.settings = replace(disk.settings, crash_states=self.params.crash_states, keeps_startup_names=True)
@@ -119,7 +135,7 @@ class CrashImages(Check):
         if self._is_cluster:
             for disk, peers in zip(disks.values(), connect_tracers(len(disks), until_end), strict=True):
                 disk.settings = replace(disk.settings, peers=peers)
-        self._disk = ClusterDisks(disks) if self._is_cluster else disks[1]
+        return ClusterDisks(disks) if self._is_cluster else disks[1]
 
     async def during_workload(self) -> None:
         if self._takes_places:
@@ -129,11 +145,11 @@ class CrashImages(Check):
         if self._disk:
             self._clients = RecoveryClients(self.system, keeps_programs=not self._is_cluster)
 
-    async def before_faults(self) -> None:
+    async def before_faults(self, target: Target) -> None:
         if self._disk:
-            ledger = self.run.recorder.ledger
+            ledger = self._ledger
             self._entries = {name: ledger.start(name, name.replace("-", " ")) for name in self.params.image_faults}
-            self._actions.begin()
+            self._actions.begin(target)
 
     def node_changed(self, node: SupervisedNode) -> None:
         if self._disk and self.cluster.all_exited:  # which ends the faults without ``after_faults``
@@ -144,17 +160,17 @@ class CrashImages(Check):
         else:
             self._missed_updates = max(self._missed_updates, updates - self._updates_at_kill.pop(node.node_id, updates))
 
-    async def after_faults(self) -> None:
+    async def after_faults(self, target: Target) -> None:
         if not (disk := self._disk):
             return
-        if self.context.has_failed_fast:  # the history has a violation, so no image will be tried
+        if self.run.course.faults_end == "fail-fast":  # the history has a violation, so no image will be tried
             self._actions.cancel()
             await trio.to_thread.run_sync(disk.end_workload)
         else:
             await self._actions.finish()
             await self._finish_workload(disk)
         for entry in self._entries.values():
-            self.run.recorder.ledger.healed(entry)
+            self._ledger.healed(entry)
 
     async def _finish_workload(self, disk: TracedDisk | ClusterDisks) -> None:
         recorder = self.run.recorder
@@ -194,7 +210,8 @@ class CrashImages(Check):
         return "the cluster" if self._is_cluster else "the node"
 
     async def before_stop(self) -> None:
-        if not (self._disk and self._entries and self.context.has_read_everything):
+        course = self.run.course
+        if not (self._disk and self._entries and course.is_complete and course.has_read_everything):
             return
         if self._check and self._check.verdict != "valid":  # without any crash
             return
@@ -206,7 +223,7 @@ class CrashImages(Check):
         recovery = self._recovery = self._new_recovery()
         if not self._takes_places and not recovery.workload.read_removes:  # see ``_search_starts``
             takes = takes._replace(takes=takes.takes[-1:])
-        trials = Trials(self.context, recovery, self._disk, takes)
+        trials = Trials(self.run, self.system, recovery, self._disk, takes)
         if (await trials.histories.check(trials.real_kill, b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too
 
@@ -214,10 +231,10 @@ class CrashImages(Check):
             self._entries[Family.name].took_effect = True
         self.run.machine.include(lambda: [pid for node in recovery.nodes.values() for pid in node.pids])
         search = Search(trials, takes, self.params.crash_states, self.params.duration_s)
-        assert self.context.workload is not None
+        assert course.workload is not None
         starts = None
         if not isinstance(self._disk, ClusterDisks):
-            starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), self.context.workload.reads)
+            starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), course.workload.reads)
         trials.on_failure = partial(self._announce, trials)
         search.may_end_early = self.params.fail_fast or self._left_s < math.inf
         try:
@@ -243,8 +260,8 @@ class CrashImages(Check):
     def _new_recovery(self) -> Recovery:
         if self._is_cluster:
             digest = self._digest if self._digest and self._digest.verdict == "valid" else None
-            return ClusterRecovery(self.context, self.cluster, self._check, self._clients, digest)
-        return Recovery(self.context, self.cluster, [1], self._check, self._clients)
+            return ClusterRecovery(self.run, self.system, self._check, self._clients, digest)
+        return Recovery(self.run, self.system, [1], self._check, self._clients)
 
     async def _kill_nodes(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -261,7 +278,7 @@ class CrashImages(Check):
             finding = self._actions.named_in(describe([failure], trials), failure.take)
             if failure.check.verdict == "invalid":  # that reason refers to calls which only the verdict lists
                 finding.reason = ""
-            self.context.announce(announcement(finding.violation))
+            self.run.progress.alert(announcement(finding.violation))
 
     def _end_search(self, search: trio.CancelScope, failure: Trial) -> None:
         self._has_ended_early = True
@@ -282,13 +299,13 @@ class CrashImages(Check):
         if self._left_s < limit_s:
             return self._left_s, "give the campaign more time"
         if self._left_s == math.inf:
-            self.run.display.expect_delay(limit_s)
+            self.run.progress.expect_delay(limit_s)
         return limit_s, advice
 
     @property
     def _left_s(self) -> float:
         """The time that a campaign leaves."""
-        return max(self.run.limits.deadline - time.time() - CLOSING_S, 0)
+        return max(self._deadline - time.time() - CLOSING_S, 0)
 
     def _move_on_after(self, limit_s: float) -> AbstractContextManager[trio.CancelScope]:
         """A busy machine extends the limit, but not beyond the end of a campaign."""
@@ -381,9 +398,13 @@ class CrashImages(Check):
             findings = len(_groups(search, starts))
             waiting_s = trials.wait_s if trials.evidence.is_waiting else 0
             if starts and (self._is_at_starts or not self._takes_places):
-                self.run.enter(start_faults.progress(sum(starts.faults.values()), len(starts.faults), findings))
+                self.run.progress.enter(
+                    start_faults.progress(sum(starts.faults.values()), len(starts.faults), findings)
+                )
             else:
-                self.run.enter(progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s))
+                self.run.progress.enter(
+                    progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s)
+                )
             await trio.sleep(PROGRESS_INTERVAL_S)
 
     def _conclude(self, search: Search, starts: Starts | None, takes: Takes, started: int) -> None:
@@ -394,8 +415,7 @@ class CrashImages(Check):
         outcome = self._count_places(search, takes, bool(groups)) if self._takes_places else CrashOutcome()
         outcome.starts = started
         outcome.findings = [
-            self._actions.named_in(save(number, bug, self.context, trials), bug[0].take)
-            for number, bug in enumerate(groups, 1)
+            self._actions.named_in(save(number, bug, trials), bug[0].take) for number, bug in enumerate(groups, 1)
         ]
         if starts and self._takes_places:
             outcome.start_kills = starts.count(kills=True)
@@ -452,7 +472,7 @@ class CrashImages(Check):
             return
         trial, reason = max(open_trials, key=lambda one: one[0].outcome.is_slow)
         if trial.outcome.is_slow or trial.outcome.is_unproven:
-            missing = save_image(UNDECIDED_FOLDER, trial, self.context, trials)
+            missing = save_image(UNDECIDED_FOLDER, trial, trials)
             reason = joined(reason, missing or f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
         self._doubts.insert(0, ImagesUndecided(detail=reason))
 
@@ -463,15 +483,12 @@ class CrashImages(Check):
         yield from self._doubts
         if self._outcome:
             yield from (finding.violation for finding in self._outcome.findings)
-
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if self._outcome:
-            keys.crash_images = self._outcome
-            findings.cover(coverage(self._outcome, has_history=not self.params.has_load))
+            yield SystemKeys(crash_images=self._outcome)
+            yield Covered(coverage(self._outcome, has_history=not self.params.has_load))
         if self._has_ended_early:
-            findings.hints.append(SearchEndedEarly())
+            yield SearchEndedEarly()
         if isinstance(self._recovery, ClusterRecovery) and self._recovery.has_skipped_keys:
-            findings.not_checked.append("some of the older keys in each crash image")
+            yield NotChecked("some of the older keys in each crash image")
 
 
 def _groups(search: Search, starts: Starts | None) -> list[list[Trial]]:

@@ -12,7 +12,7 @@ from telegraft.harness.cluster.tracer.messages import CrashState, Take
 from telegraft.harness.crash_images.fault_during_start import FaultyStart
 from telegraft.harness.crash_images.histories import Histories, replies
 from telegraft.harness.crash_images.recovery.start_nodes import AGREE, Recovery, Symptom, signature
-from telegraft.harness.verdict.merge import UNSETTLED
+from telegraft.harness.verdict.findings import UNSETTLED
 from telegraft.harness.workloads.add_backlog import RECENT_SHARE
 
 CONFIRMATIONS = 2

@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 import trio
 
+from telegraft.harness.checks.nodes.disks import printable
 from telegraft.harness.cluster.log_errors import LINES_SEARCHED
 from telegraft.harness.cluster.tracer.messages import KILL, StartFault, StartTrace
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom
-from telegraft.harness.run.disk_findings import printable
 
 
 class FaultyStart(NamedTuple):

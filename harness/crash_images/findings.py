@@ -8,9 +8,9 @@ from pathlib import Path
 
 from linearizability.explanation.explanation import MAX_CORE_SIZE
 from linearizability.shared_output.formatting import shortened
-from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.history.lost_writes import COLLECTIONS, lost_writes
 from telegraft.harness.checks.history_calls import contradiction_lines
+from telegraft.harness.checks.nodes.disks import describe_files, name_files, printable
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.log_errors import exception_line
 from telegraft.harness.cluster.topology import list_nodes
@@ -22,7 +22,6 @@ from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLa
 from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
 from telegraft.harness.crash_images.trials import Trial, Trials
 from telegraft.harness.report.crash_findings import FOLDER
-from telegraft.harness.run.disk_findings import describe_files, name_files, printable
 from telegraft.harness.verdict.result_keys import CrashFinding
 from telegraft.harness.verdict.start_faults import RARE
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, FAILED_RESTART
@@ -33,11 +32,11 @@ LOG_COLUMNS = 300
 FAULTS_NAMED = 4
 
 
-def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> str:
+def save_image(name: str, trial: Trial, trials: Trials) -> str:
     """Blocks. If the image cannot be saved whole, as on a full disk, leave nothing of it, and return why."""
-    folder = context.run.folder.path.resolve() / FOLDER / name
+    folder = trials.view.folder.path.resolve() / FOLDER / name
     try:
-        _write_image(folder, trial, context, trials)
+        _write_image(folder, trial, trials)
     except (OSError, FaultUnsupported) as error:
         shutil.rmtree(folder, ignore_errors=True)
         cause = error.strerror if isinstance(error, OSError) else None
@@ -45,7 +44,7 @@ def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> str
     return ""
 
 
-def _write_image(folder: Path, trial: Trial, context: Context, trials: Trials) -> None:
+def _write_image(folder: Path, trial: Trial, trials: Trials) -> None:
     take, _, outcome, check = trial
     folder.mkdir(parents=True)
     trials.disk.restore(Restore(_image(trial), copy=folder / "data"))
@@ -57,19 +56,16 @@ def _write_image(folder: Path, trial: Trial, context: Context, trials: Trials) -
         (folder / file_name).write_text(f"{log}\n", encoding="utf-8")
     if outcome.symptom and outcome.symptom.sample:
         outcome.symptom.sample.save(folder)
-    _launch(take, context).write(folder)
+    _launch(take, trials).write(folder)
 
 
 def _image(trial: Trial) -> int:
     return trial.outcome.start.image if trial.outcome.start else trial.take.images[trial.state]
 
 
-def _launch(take: Take, context: Context) -> Launch | ClusterLaunch:
-    cluster = context.run.cluster
-    assert cluster is not None
-    if take.peers:
-        return launch_of_cluster(context.system, cluster)
-    return launch_of(context.system, cluster)
+def _launch(take: Take, trials: Trials) -> Launch | ClusterLaunch:
+    launch = launch_of_cluster if take.peers else launch_of
+    return launch(trials.system, trials.view.cluster)
 
 
 def _lost_files(trial: Trial, trials: Trials) -> list[LostFile]:
@@ -164,13 +160,14 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
     )
 
 
-def save(number: int, failures: Sequence[Trial], context: Context, trials: Trials) -> CrashFinding:
+def save(number: int, failures: Sequence[Trial], trials: Trials) -> CrashFinding:
     """Save the image of the first failure, and return the whole finding. Blocks."""
     take, _, outcome, check = failures[0]
+    params = trials.view.params
     loss = None
     contradiction = []
     with suppress(OSError), trials.histories.written(take, outcome.history) as history:  # the disk may be full
-        has_collections = context.params.model_name in COLLECTIONS and context.params.partition_by == "key"
+        has_collections = params.model_name in COLLECTIONS and params.partition_by == "key"
         loss = lost_writes(history) if anomaly_of(failures[0]) in LOSSES and has_collections else None
         contradiction = contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels)
 
@@ -182,11 +179,11 @@ def save(number: int, failures: Sequence[Trial], context: Context, trials: Trial
     finding.lost_files = name_files(lost, mentions)
     finding.lost_summary = "" if outcome.start else "; ".join(name_files(lost, mentions, with_sizes=False))
     finding.contradiction = contradiction
-    if missing := save_image(str(number), failures[0], context, trials):
+    if missing := save_image(str(number), failures[0], trials):
         finding.reason = f"{finding.reason.removesuffix('.')}. {missing}"
         return finding
 
     finding.folder = f"{FOLDER}/{number}"
-    finding.start = shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)])
-    finding.start_note = _launch(take, context).note()
+    finding.start = shlex.join(["sh", portable(trials.view.folder.path / FOLDER / str(number) / SCRIPT)])
+    finding.start_note = _launch(take, trials).note()
     return finding

@@ -18,10 +18,11 @@ import trio
 
 from linearizability.formats.fields import FINAL
 from linearizability.values import is_transaction
-from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.history.non_durable_reads import with_non_durable_reads
+from telegraft.harness.checks.system_check import SystemView, check_here, check_options
 from telegraft.harness.cluster.tracer.messages import Take
 from telegraft.harness.params.shape import KeyPool
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_in_subprocess
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
@@ -32,20 +33,21 @@ from telegraft.harness.workloads.workload import FINAL_READ, Request
 
 
 class Histories:
-    def __init__(self, context: Context, workload: CheckedWorkload) -> None:
-        self._context = context
+    def __init__(self, run: SystemView, system: System, workload: CheckedWorkload) -> None:
+        self._run = run
+        self._system = system
         self._workload = workload
-        self._own_key = progress_key(KeyPool(context.params.shape, context.first_generation))  # that of a recovery
-        self._started_ns = context.run.recorder.started_ns
-        self._file = context.run.folder.path / "nodes" / "image-history.jsonl"
-        self._lines = context.run.folder.history.read_bytes().splitlines(keepends=True)
+        self._own_key = progress_key(KeyPool(run.params.shape, run.course.first_generation))  # that of a recovery
+        self._started_ns = run.recorder.started_ns
+        self._file = run.folder.path / "nodes" / "image-history.jsonl"
+        self._lines = run.folder.history.read_bytes().splitlines(keepends=True)
         self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
         self._uses_ns: defaultdict[Any, list[int]] = defaultdict(list)
         self._updated_ns: dict[Any, int] = {}  # when the first update of each key was acknowledged
         self._first_update_ns = math.inf
-        assert context.workload is not None
-        effects = OperationEffects(context.workload, workload.read_request(self._own_key))
+        assert run.course.workload is not None
+        effects = OperationEffects(run.course.workload, workload.read_request(self._own_key))
         invoked: dict[int, Request] = {}  # the last call of each process
         for record in map(msgspec.json.decode, self._lines):
             self._times_ns.append(record["time"])
@@ -56,7 +58,7 @@ class Histories:
             elif record["type"] == "ok":
                 for key in self._changed_keys(invoked[record["process"]], record["value"].get("reply"), effects):
                     self._updated_ns.setdefault(key, record["time"])
-                if record["f"] not in context.workload.reads:
+                if record["f"] not in run.course.workload.reads:
                     self._first_update_ns = min(self._first_update_ns, record["time"])
 
     def _changed_keys(self, request: Request, reply: Any, effects: OperationEffects) -> list[Any]:
@@ -98,7 +100,7 @@ class Histories:
         lines.append(msgspec.json.encode(crash | {"value": {"proof": proof}}) + b"\n")
 
         later_reads = self._reads_of_later_keys(take)
-        final_reads = self._reads_of(self.keys_at(take)) if self._context.params.allows_stale_reads else set()
+        final_reads = self._reads_of(self.keys_at(take)) if self._run.params.allows_stale_reads else set()
         for record in map(msgspec.json.decode, recovery.splitlines()):
             request = record["value"] if record["type"] == "invoke" else record["value"]["request"]
             call = msgspec.json.encode(("read" if record["f"] == FINAL_READ else record["f"], request))
@@ -149,10 +151,10 @@ class Histories:
         return self._checks[key]
 
     async def _check(self, take: Take, recovery: bytes) -> HistoryCheck:
-        run = self._context.run
-        params = self._context.params
-        options = self._context.all_check_options
-        arguments = (self._file, run.check_deadline_s, params.model_name, params.partition_by)
+        run = self._run
+        params = self._run.params
+        options = check_options(run)
+        arguments = (self._file, run.params.check_deadline_s, params.model_name, params.partition_by)
         with self.written(take, recovery):
             if params.model_name in WORKLOADS or params.has_load:  # a process would take longer than the check
                 return await trio.to_thread.run_sync(self._check_built_in, take, abandon_on_cancel=True)
@@ -160,8 +162,8 @@ class Histories:
 
     def _check_built_in(self, take: Take) -> HistoryCheck:
         crash_ns = take.at_ns - self._started_ns
-        check = self._context.check_here(self._file)
-        return with_non_durable_reads(check, self._file, [(crash_ns, crash_ns)], self._context)
+        check = check_here(self._run, self._file)
+        return with_non_durable_reads(check, self._file, [(crash_ns, crash_ns)], self._run, self._system)
 
 
 def replies(recovery: bytes) -> set[bytes]:

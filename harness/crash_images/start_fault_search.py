@@ -20,7 +20,7 @@ from telegraft.harness.cluster.tracer.system_calls.sync_calls import WRITTEN_DES
 from telegraft.harness.crash_images.evidence import Outcome
 from telegraft.harness.crash_images.fault_during_start import FaultyStart, FaultyStarter
 from telegraft.harness.crash_images.trials import MIN_SLOW_S, SLOW_FACTOR, Trials, Undecided
-from telegraft.harness.verdict.merge import UNSETTLED
+from telegraft.harness.verdict.findings import UNSETTLED
 from telegraft.harness.verdict.result_keys import StartFaults
 
 ATTEMPTS = 2

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 import trio
 
-from telegraft.harness.checks.check import Context
+from telegraft.harness.checks.nodes.disks import FILES_NAMED, printable
+from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.tracer.messages import CrashState, Restore, Take, Takes
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.crash_images.client_control import ClientControl
@@ -23,7 +24,7 @@ from telegraft.harness.crash_images.histories import Histories
 from telegraft.harness.crash_images.recovery.cluster_recovery import ClusterRecovery
 from telegraft.harness.crash_images.recovery.start_nodes import AGREE, PASS_CHECK, Recovery, Symptom
 from telegraft.harness.message import Message, Text, joined, prefixed
-from telegraft.harness.run.disk_findings import FILES_NAMED, printable
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.workloads.words import words_of
 
@@ -51,7 +52,9 @@ class Trials:
     A *patient* trial gives the node all of ``patience_s``. Any other is put off if the node is slow or gives errors.
     """
 
-    def __init__(self, context: Context, recovery: Recovery, disk: TracedDisk | ClusterDisks, takes: Takes) -> None:
+    def __init__(
+        self, run: SystemView, system: System, recovery: Recovery, disk: TracedDisk | ClusterDisks, takes: Takes
+    ) -> None:
         self.passes: list[Trial] = []
         self.failures: list[Trial] = []
         self.put_off: list[Trial] = []
@@ -59,18 +62,20 @@ class Trials:
         """Each with the reason why it has no verdict."""
 
         self.on_failure: Callable[[Trial], None] = lambda trial: None
+        self.view = run
+        self.system = system
         self.recovery = recovery
         self.disk = disk
-        self.histories = Histories(context, recovery.workload)
-        self.evidence = Evidence(recovery, self.histories, context.system.patience_s, context.run.time_scale)
+        self.histories = Histories(run, system, recovery.workload)
+        self.evidence = Evidence(recovery, self.histories, system.patience_s, run.time_scale)
         self.real_kill = takes.takes[-1]
-        self.patience_s = context.system.patience_s
-        self.wait_s = self.patience_s * context.run.time_scale
+        self.patience_s = system.patience_s
+        self.wait_s = self.patience_s * run.time_scale
         """How long an error must last, which is longer on a busy machine."""
         self.slow_s = self.patience_s
         """How long a step may stall unless the trial is patient."""
 
-        self._longer = words_of(context.system).longer("patience_s")
+        self._longer = words_of(system).longer("patience_s")
         self._latest_use = {image: take for take in takes.takes for image in take.images.values()}
         self._outcomes: dict[int, Outcome] = {}  # by image
         self._restored = Restore(self.real_kill.images["kill"])

@@ -12,20 +12,24 @@ those first.
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack, aclosing
+from contextlib import aclosing
 from typing import Any
 
 import msgspec
 import trio
 
-from telegraft.harness.checks.check import Check, Context
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import recorded_calls, recorded_faults
+from telegraft.harness.checks.nodes.failed_restarts import Restarts, describe_failure, with_stop
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, is_refusal
 from telegraft.harness.crash_images.recovery.stuck_members import StuckMembers
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily
-from telegraft.harness.message import joined
-from telegraft.harness.run.failed_restarts import describe_failure
+from telegraft.harness.systems.system import System
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.findings import FaultNote, StallNote
+from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.harness.workloads.workload import FINAL_READ, Request
 
 UPDATES = None
@@ -38,9 +42,14 @@ CLOSING_S = 15.0
 """What a campaign's time limit must leave for the check of the history and the verdict."""
 
 
-class UnreadableNodes(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+class UnreadableNodes(SystemCheck):
+    def __init__(self, run: SystemView, system: System, restarts: Restarts, deadline: float) -> None:
+        """``deadline`` is the Unix time at which a campaign interrupts the run."""
+        super().__init__(run, system)
+        self._restarts = restarts
+        self._deadline = deadline
+        self._found: list[FailedRestart] = []
+        self._notes: list[FaultNote | StallNote] = []
         self._down_at: dict[int, int] = {}
         self._outages: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # as indices of the history
         self._replies_at_restart: dict[int, int] = {}  # those of the node when its last outage ended
@@ -58,19 +67,26 @@ class UnreadableNodes(Check):
             self._outages[node.node_id].append((self._down_at.pop(node.node_id), now))
             self._replies_at_restart[node.node_id] = replies
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
-        self.run.restarts.try_requests = self._examine  # a node that exits at its first request may end the run early
-
     async def before_stop(self) -> None:
-        if not self.run.liveness or self.context.workload is None:
-            return
-        excused = self.run.excused_from_restarting(self.cluster)
-        nodes = [self.cluster.nodes[number] for number in sorted(self.cluster.sites.keys() - excused)]
-        crashed = [node for node in nodes if self.run.restarts.has_only_crashed(node)]
+        if self.run.course.is_complete and self.run.course.liveness:
+            await self._examine_crashed()
+        await self._start_crashed()  # a node that exits at its first request may have ended the run early
+
+    def judge(self, history: HistoryCheck) -> Found:
+        yield from (with_stop(failure, self.run) for failure in self._found)
+        yield from self._notes
+
+    async def _start_crashed(self) -> None:
+        if idle := await self._restarts.start_again():
+            await self._examine(idle[0])
+
+    async def _examine_crashed(self) -> None:
+        nodes = [self.cluster.nodes[number] for number in sorted(self.cluster.sites.keys() - self._restarts.excused)]
+        crashed = [node for node in nodes if self._restarts.has_only_crashed(node)]
         suspects = self._absent_members(crashed)
         if suspects and any(node.crashed for node in self.cluster.nodes.values()):
-            await self.run.restarts.start_again(self.cluster, excused)  # the controls leave it without its peers
-        async with aclosing(StuckMembers(self.context, self.cluster, suspects)) as members:
+            await self._start_crashed()  # the controls leave it without its peers
+        async with aclosing(StuckMembers(self.run, self.system, suspects)) as members:
             if members.suspects:
                 await self._examine_members(members)
             if members.found:
@@ -111,40 +127,40 @@ class UnreadableNodes(Check):
         return "a fault has not healed" if self.run.nemesis and self.run.nemesis.problems else ""
 
     async def _examine_members(self, members: StuckMembers) -> None:
-        self.run.display.expect_delay(members.longest_s)
-        with trio.move_on_after(max(self.run.limits.deadline - time.time() - CLOSING_S, 0)) as limit:
+        self.run.progress.expect_delay(members.longest_s)
+        with trio.move_on_after(max(self._deadline - time.time() - CLOSING_S, 0)) as limit:
             await members.examine()
-        self.run.restarts.found += members.found
+        self._found += members.found
         for sentence in members.seen:
             self._add_to_reason(sentence)
         if limit.cancelled_caught:
             self._add_to_reason("The time limit did not suffice to check whether a member is stuck for good")
 
     def _add_to_reason(self, sentence: str) -> None:
-        self.run.liveness = joined(self.run.liveness, sentence)
+        self._notes.append(StallNote(sentence))
 
     async def _examine(self, node: SupervisedNode) -> None:
         number = node.node_id
         has_missing_peer = any(other.state != "up" for other in self.cluster.nodes.values())
-        if has_missing_peer or number not in self.cluster.sites or self.context.workload is None:
+        if has_missing_peer or number not in self.cluster.sites or self.run.course.workload is None:
             return
 
-        restarts = self.run.restarts
         node.on_state_change = lambda state: None  # this kill is no fault
-        self.run.enter(f"checking whether a crash keeps {node.label} from serving")
+        self.run.progress.enter(f"checking whether a crash keeps {node.label} from serving")
         await self.cluster.nodes[number].crash(cuts_power=False)  # which may be its stand-in
         if node.step_log:
             node.step_log.seal()
-        recovery = Recovery(self.context, self.cluster, [number])
+        recovery = Recovery(self.run, self.system, [number])
         symptom = await self._start_again(recovery)
         if symptom is None or not symptom.is_certain or symptom.verb == "restart":
             return
 
         await self.cluster.stop()  # so that the control cannot affect it
         if failed := await recovery.control():
-            restarts.notes.append(f"{node.label} cannot {failed.verb} in an empty directory either ({failed.error})")
+            note = f"{node.label} cannot {failed.verb} in an empty directory either ({failed.error})"
+            self._notes.append(FaultNote(note))
         else:
-            restarts.found.append(describe_failure(node, symptom.verb, symptom.error))
+            self._found.append(describe_failure(node, symptom.verb, symptom.error))
 
     def _fails_since_crash(self, number: int) -> bool:
         """Return whether some request to a node fails for good, and each such request first did so after a crash.
@@ -176,7 +192,7 @@ class UnreadableNodes(Check):
 
     def _completions(self) -> Iterator[tuple[dict[str, Any], str, bool]]:
         """Yield each completion with each of its keys, and whether it is the workload's read of that key."""
-        workload = self.context.workload
+        workload = self.run.course.workload
         assert workload is not None
         with self.run.folder.history.open("rb") as lines:
             for record in map(msgspec.json.decode, lines):

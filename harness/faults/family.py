@@ -24,6 +24,7 @@ from telegraft.harness.cluster.fault_interface import FaultableCluster
 from telegraft.harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
 from telegraft.harness.cluster.tracer.crash_points import Count, CrashPoint
 from telegraft.harness.faults.action_log import ActionLog
+from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
@@ -163,8 +164,10 @@ class Target:
     """Returns whether the cluster has become healthy in time."""
     wait_until_equal: Callable[[], Awaitable[bool]] = assume_success
     """The same for equal digests, if the members have any."""
+    has_reached: Callable[[Entry], bool] = lambda fault: True
+    """Returns whether a kill or a pause has reached the servers of its victims, as far as is known."""
     patience_s: float = 0.0
-    """The time limit of that wait, and of each call of the adapter."""
+    """The time limit of those waits, and of each call of the adapter."""
     actions: ActionLog = field(default_factory=ActionLog)
 
 

@@ -15,8 +15,8 @@ Counts of successes cannot replace this rule, because they pass a store that fir
 """
 
 import math
-from collections.abc import Collection, Hashable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 Effect: TypeAlias = tuple[Literal["read", "add", "overwrite", "remove"], Hashable]
@@ -51,13 +51,16 @@ class Entry:
     is_cut_short: bool = False  # the faults ended while it was still starting
     had_stake: bool = False
     pauses: tuple[int, ...] = ()  # the nodes that it pauses
-    unreached_nodes: dict[int, Unreached] = field(default_factory=dict)
-    bypass: Unreached | None = None  # how the data got past a link fault
 
     @property
-    def unreached(self) -> Unreached | None:
-        """The cause at one of the nodes that it did not reach, preferably one with a doubt."""
-        return max(self.unreached_nodes.values(), key=lambda cause: bool(cause.doubt), default=self.bypass)
+    def is_active(self) -> bool:
+        return self.healed_at == math.inf
+
+
+type Causes = Mapping[Entry, Unreached]
+"""The faults that the checks have found to miss their subject."""
+
+NO_CAUSES: Causes = frozendict()
 
 
 class FaultLedger:
@@ -141,28 +144,8 @@ class FaultLedger:
 
     def active_kills(self, node: int) -> list[str]:
         """Return the families of the faults that have already taken this node down, and have not healed."""
-        active = (entry for entry in self.entries if entry.is_down and entry.healed_at == math.inf)
+        active = (entry for entry in self.entries if entry.is_down and entry.is_active)
         return [entry.family for entry in active if node in entry.kills]
-
-    def not_reached(self, node: int, unreached: Unreached, *, is_pause: bool) -> None:
-        """Take note that the active pauses, or else kills, of this node have left its server running."""
-        for entry in self.entries:
-            victims = entry.pauses if is_pause else entry.kills
-            if node in victims and entry.healed_at == math.inf:
-                entry.unreached_nodes[node] = unreached
-
-    def pauses_reached(self, node: int) -> None:
-        """Take note that the pauses of this node have stopped its service after all. A doubt still stands."""
-        for entry in self.entries:
-            cause = entry.unreached_nodes.get(node)
-            if node in entry.pauses and cause and not cause.doubt:
-                del entry.unreached_nodes[node]
-
-    def bypassed(self, families: Collection[str], cause: Unreached) -> None:
-        """Take note that the faults of these families did not affect the way that the data took."""
-        for entry in self.entries:
-            if entry.family in families:
-                entry.bypass = cause
 
     def healed(self, entry: Entry) -> None:
         if entry in self._exposed:
@@ -177,23 +160,20 @@ class FaultLedger:
 
     # --- results ---
 
-    def outcome(self, entry: Entry) -> FaultOutcome:
+    def outcome(self, entry: Entry, unreached: Causes = NO_CAUSES) -> FaultOutcome:
         if not entry.took_effect:
             return "missed"
-        return "untested" if self._why_untested(entry) else "tested"
+        return "untested" if self._why_untested(entry, unreached) else "tested"
 
-    def may_test(self, family: str) -> bool:
-        """Return whether a fault of this family is tested, or will be once every key has been read."""
-        return any(entry.family == family and self._may_be_tested(entry) for entry in self.entries)
-
-    def _may_be_tested(self, entry: Entry) -> bool:
-        if not entry.took_effect or entry.unreached or entry.is_cut_short:
+    def may_be_tested(self, entry: Entry) -> bool:
+        """Return whether a fault is tested, or will be once every key has been read."""
+        if not entry.took_effect or entry.is_cut_short:
             return False
         return entry not in self._unread or any(at < entry.exposed_until for at in self._at_stake.values())
 
-    def _why_untested(self, entry: Entry) -> str:
-        if entry.unreached:
-            return entry.unreached.reason
+    def _why_untested(self, entry: Entry, unreached: Causes) -> str:
+        if entry in unreached:
+            return unreached[entry].reason
         if entry.is_cut_short:
             return "the faults ended before it was complete"
         is_unread = entry in self._unread
@@ -203,23 +183,15 @@ class FaultLedger:
             return "no read succeeded after it had healed"
         return "the updates at stake were overwritten or never read" if is_unread else ""
 
-    def outcomes(self) -> dict[str, dict[str, int]]:
+    def outcomes(self, unreached: Causes = NO_CAUSES) -> dict[str, dict[str, int]]:
         """Count the faults that started, by family and outcome."""
         counts: dict[str, dict[str, int]] = {}
         for entry in self.entries:
             row = counts.setdefault(entry.family, dict.fromkeys(OUTCOMES, 0))
-            row[self.outcome(entry)] += 1
+            row[self.outcome(entry, unreached)] += 1
         return counts
 
-    def unreached(self) -> dict[str, list[Unreached]]:
-        """Return, by family, why faults are untested for not reaching a server."""
-        found: dict[str, list[Unreached]] = {}
-        for entry in self.entries:
-            if entry.took_effect and entry.unreached:
-                found.setdefault(entry.family, []).append(entry.unreached)
-        return found
-
-    def untested(self) -> list[str]:
+    def untested(self, unreached: Causes = NO_CAUSES) -> list[str]:
         """Describe each untested fault, with the reason."""
-        entries = (entry for entry in self.entries if self.outcome(entry) == "untested")
-        return [f"{entry.description} (untested: {self._why_untested(entry)})" for entry in entries]
+        entries = (entry for entry in self.entries if self.outcome(entry, unreached) == "untested")
+        return [f"{entry.description} (untested: {self._why_untested(entry, unreached)})" for entry in entries]

@@ -112,15 +112,19 @@ class Workers:
             earlier = self._at_faults.get(entry, {})
             self._at_faults[entry] = self._signs(nodes) | {n: signs for n, signs in earlier.items() if all(signs)}
 
-    def judge(self) -> dict[Entry, set[int]]:
-        """Return the workers that each fault hit too early, and make it untested if it hit no other node.
+    def hit_too_early(self) -> dict[Entry, set[int]]:
+        """Return the workers that each fault hit before they had begun.
 
-        This waits for the end of the run, because a worker that starts slowly may not have called anyone before.
+        Ask at the end of the run, because a worker that starts slowly may not have called anyone before.
         """
         early = {entry: self._not_begun(signs) for entry, signs in self._at_faults.items()}
-        for entry, nodes in early.items():
-            if nodes and nodes == self._at_faults[entry].keys():
-                workers = format_nodes(tuple(sorted(nodes)), self._target)
-                cause = Unreached(f"{workers} had not begun to work", is_harmless=True)  # it may have nothing to do
-                entry.unreached_nodes = dict.fromkeys(nodes, cause) | entry.unreached_nodes
         return {entry: nodes for entry, nodes in early.items() if nodes}
+
+    def unreached(self) -> dict[Entry, Unreached]:
+        """Return those of these faults that hit no other node."""
+        causes = {}
+        for entry, nodes in self.hit_too_early().items():
+            if nodes == self._at_faults[entry].keys():
+                workers = format_nodes(tuple(sorted(nodes)), self._target)
+                causes[entry] = Unreached(f"{workers} had not begun to work", is_harmless=True)  # it may have no job
+        return causes

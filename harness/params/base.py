@@ -10,10 +10,10 @@ file.
 import math
 import shlex
 from abc import abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal, Protocol, Self
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Protocol, Self
 
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
@@ -35,13 +35,25 @@ from telegraft.harness.params.shape import Shape, ShapeRanges, format_parts
 from telegraft.impl.cli.portable_paths import portable, working_directory
 lazy from telegraft.harness.cluster.tracer.messages import CrashState
 
+
+class Kind(NamedTuple):
+    """Two classes by name, so that a test of another system imports nothing of the chat."""
+
+    params: str  # a ``Params``
+    system: str  # a ``SystemUnderTest``
+
+
 KINDS = {
-    "run": "telegraft.harness.chat.params:ChatParams",
-    "day": "telegraft.harness.chat.day.params:DayParams",
-    "state-machine": "telegraft.harness.chat.params:PluginParams",
-    "system": "telegraft.harness.run.system_params:SystemParams",
+    "run": Kind("telegraft.harness.chat.params:ChatParams", "telegraft.harness.chat.clients:ChatUnderTest"),
+    "day": Kind("telegraft.harness.chat.day.params:DayParams", "telegraft.harness.chat.day.clients:DayUnderTest"),
+    "state-machine": Kind(
+        "telegraft.harness.chat.params:PluginParams", "telegraft.harness.chat.plugin_clients:PluginUnderTest"
+    ),
+    "system": Kind(
+        "telegraft.harness.systems.params:SystemParams", "telegraft.harness.run.adapter.nodes:AdapterUnderTest"
+    ),
 }
-"""The subclass of ``Params`` for each ``kind`` in params.json, imported on demand."""
+"""By the ``kind`` in params.json."""
 
 DEFAULT_FAULTS = tuple(name for name, family in FAMILIES.items() if family.by_default)
 """The default fault families of a run with Telegraft's own workloads."""
@@ -137,6 +149,18 @@ class Subject:
     distances: Sequence[Distance] = ()  # what it draws for the links, if they can have a distance
 
 
+def check_targets(targets: Iterable[str], topology: Topology) -> None:
+    """Raise ``ValueError`` for a target that the system does not have."""
+    known = target_names(topology)
+    if unknown := [target for target in targets if target not in known]:
+        raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(known)}")
+
+
+def check_families(names: Iterable[str], known: Collection[str]) -> None:
+    if unknown := [name for name in names if name not in known]:
+        raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(known)}")
+
+
 class Params(BaseModel):
     """The parameters of a run. Durations are in seconds, rates in operations per second per client."""
 
@@ -175,13 +199,13 @@ class Params(BaseModel):
 
     @abstractmethod
     def workload(self) -> WorkloadLimits | None:
-        """Return the generic workload, or None if the subject's ``Run`` has clients of its own."""
+        """Return the generic workload, or None if the subject has clients of its own."""
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
-        self._check_families([*self.faults, *self.named_faults, *(plan.family for plan in self.schedule or ())])
-        if not self.user_file.endswith(".toml"):  # its tiers are targets too, and may not have been read yet
-            self.check_targets()
+        scheduled = (plan.family for plan in self.schedule or ())
+        check_families([*self.faults, *self.named_faults, *scheduled], self.families)
+        check_targets(self.targets, self.topology)
         shortest_s, longest_s = self.fault_duration_s or FAULT_S
         if not MIN_FAULT_S <= shortest_s <= longest_s <= MAX_DURATION_S:
             expected = f"A..B with {MIN_FAULT_S} <= A <= B <= {MAX_DURATION_S:g}"
@@ -192,16 +216,9 @@ class Params(BaseModel):
             )
         return self
 
-    def check_targets(self) -> None:
-        """Raise ``ValueError`` for a target that the system does not have."""
-        known = target_names(self.topology)
-        if unknown := [target for target in self.targets if target not in known]:
-            raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(known)}")
-
-    def _check_families(self, names: Iterable[str]) -> None:
-        families = self.families
-        if unknown := [name for name in names if name not in families]:
-            raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(families)}")
+    def changed(self, **changes: Any) -> Self:
+        """Return the parameters of a similar run. Unlike ``model_copy``, this validates them."""
+        return type(self)(**dict(self) | changes)
 
     def with_schedule(self, plans: Iterable[FaultPlan]) -> Self:
         """Return the parameters of a run that injects exactly these faults, and requires each of their families.
@@ -211,11 +228,11 @@ class Params(BaseModel):
         schedule = tuple(plans)
         wanted = {*(plan.family for plan in schedule), *self.image_faults}
         names = tuple(name for name in self.families if name in wanted)
-        return self.model_copy(update={"schedule": schedule, "faults": names, "named_faults": names})
+        return self.changed(schedule=schedule, faults=names, named_faults=names)
 
     def with_seed(self, seed: int, *, draws_all: bool = False) -> Self:
         """Return the parameters of the same run with this seed. ``draws_all`` also draws what only campaigns vary."""
-        return self.model_copy(update={"seed": seed})
+        return self.changed(seed=seed)
 
     def with_local_code(self, file: str, finder: OptionFinder) -> Self:
         """Return a saved run's parameters for this checkout, in which the user's file is ``file``."""

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 ShapeRanges: TypeAlias = Mapping[str, Sequence[float]]
 """The values of which a seed draws one, by the field of ``Shape``. A repeated value is drawn more often."""
@@ -45,6 +45,11 @@ class Shape(BaseModel):
 
 def part_name(field: str) -> str:
     return field.replace("_", "-")
+
+
+def describe_invalid_part(invalid: ValidationError) -> str:
+    error = invalid.errors()[0]
+    return f"invalid {part_name(str(error['loc'][0]))}={error['input']}: {error['msg'].lower()}"
 
 
 def format_parts(parts: Mapping[str, float], separator: str = " ") -> str:

@@ -4,6 +4,7 @@ Faults aimed at the leader hit the leader of the highest term seen. Two leaders 
 """
 
 import itertools
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -35,6 +36,7 @@ class StatusObserver(ABC):
         self.leaders: dict[int, set[int]] = {}  # term -> observed leaders
         self._leader: int | None = None
         self._is_leader_down = False
+        self._last_counted_term: float = math.inf
 
     @abstractmethod
     async def run(self) -> None:
@@ -47,8 +49,17 @@ class StatusObserver(ABC):
     @property
     def leader_changes(self) -> int:
         """The number of times that leadership moved to another node between observed terms."""
-        nodes = [min(self.leaders[term]) for term in sorted(self.leaders)]
+        nodes = [min(self.leaders[term]) for term in sorted(self.leaders) if term <= self._last_counted_term]
         return sum(a != b for a, b in itertools.pairwise(nodes))
+
+    def stop_counting(self) -> None:
+        """Leave later changes out of ``leader_changes``, since they do not show that a fault has worked."""
+        self._last_counted_term = max(self.leaders, default=0)
+
+    @property
+    def leader_problem(self) -> str:
+        """Why no leader was ever seen, if there should be one and the cause is known."""
+        return ""
 
     @property
     def split_terms(self) -> list[TwoLeaders]:

@@ -19,7 +19,7 @@ from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.tier_schedule import possible_victims
 from telegraft.harness.params.base import ALL_FAULTS, DEFAULT_FAULTS, KINDS, Params
 from telegraft.harness.params.defaults import RUNS
-from telegraft.harness.params.shape import Shape, part_name
+from telegraft.harness.params.shape import Shape, describe_invalid_part, part_name
 from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable
 
@@ -90,11 +90,6 @@ def parse_shape(texts: Sequence[str]) -> Shape:
         raise typer.BadParameter(describe_invalid_part(invalid), param_hint="--shape") from None
 
 
-def describe_invalid_part(invalid: pydantic.ValidationError) -> str:
-    error = invalid.errors()[0]
-    return f"invalid {part_name(str(error['loc'][0]))}={error['input']}: {error['msg'].lower()}"
-
-
 def require_system(system: str, options: Mapping[str, object]) -> None:
     """Check that these options are given only with ``--system``."""
     for name, value in options.items():
@@ -103,7 +98,7 @@ def require_system(system: str, options: Mapping[str, object]) -> None:
 
 
 def validated_params(kind: str = "run", **fields: Any) -> Params:
-    params_class: type[Params] = resolve_name(KINDS[kind])
+    params_class: type[Params] = resolve_name(KINDS[kind].params)
     try:
         return params_class(**fields)
     except pydantic.ValidationError as invalid:
@@ -148,7 +143,7 @@ def check_faults(params: Params, source: str) -> None:
 def _check_crash_images(params: Params, source: str) -> None:
     others = set(params.faults).difference(params.image_faults)
     has_kills = Kill.name in others
-    if StartErrors.name in params.image_faults and not params.topology.tiers:
+    if StartErrors.name in params.image_faults and params.subject.has_adapter and not params.topology.tiers:
         _check_start_errors(params, others)
     others -= {name for name in others if isinstance(params.families[name], CallAction)}
     refusals = [
@@ -235,5 +230,5 @@ def schedule_command(params: Params, schedule: Path, seeds: str) -> str:
         "fault_ports": () if LINK_FAULTS.isdisjoint(params.faults) else params.fault_ports,
         "lose_unsynced": params.lose_unsynced and params.kills_nodes,
     }
-    options = params.model_copy(update=changes).command_options(["--schedule", portable(schedule)], RUNS)
+    options = params.changed(**changes).command_options(["--schedule", portable(schedule)], RUNS)
     return shlex.join(["telegraft", "harness", "run", "--seeds", seeds, *options, "--fixed-shape", "--no-shrink"])

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from telegraft.harness.run.machine_load import CpuTimes, cpu_times_of, process_cpu_s
+from telegraft.harness.cluster.machine_load import CpuTimes, cpu_times_of, process_cpu_s
 from telegraft.harness.verdict.result_keys import Rate
 
 INTERVAL_S = 1.0

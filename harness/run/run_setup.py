@@ -1,15 +1,17 @@
 """The steps between the command line and a run that depend on the system under test."""
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import typer
 
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
-from telegraft.harness.params.base import DEFAULT_FAULTS, Params
+from telegraft.harness.params.base import Params
 from telegraft.harness.params.shape import ShapeRanges, part_name
-from telegraft.harness.run.options import check_faults
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.options import check_faults, validated_params
 from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound
+from telegraft.harness.systems.params import system_fields
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.workloads.words import words_of
 lazy from telegraft.harness.cluster.machines.private_network import describe_obstacle, leave_host_network
@@ -19,11 +21,12 @@ BURSTS = (1, 1, 4, 10)
 VALUE_BYTES = (0, 0, 128, 1024, 4096, 16384)
 
 
-def with_system(params: Params, system: str, model: str, options: list[str], adapter_faults: list[str]) -> Params:
-    """Apply ``--system``, ``--model`` and ``--option``. Raises ``BadParameter``."""
-    chose_faults = not set(params.faults).issuperset(DEFAULT_FAULTS)
+def params_of_system(
+    system: str, model: str, options: Sequence[str], given: Mapping[str, Any], adapter_faults: Sequence[str] = ()
+) -> Params:
+    """Return the parameters of a run with ``--system``; see ``system_fields``. Raises ``BadParameter``."""
     try:
-        return params_for(params, system, model, options, chose_faults=chose_faults, adapter_faults=adapter_faults)
+        return validated_params("system", **system_fields(system, model, options, given, adapter_faults))
     except SystemUnusable as error:
         raise typer.BadParameter(str(error), param_hint=error.option) from None
 

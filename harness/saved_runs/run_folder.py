@@ -210,7 +210,7 @@ def load_params(path: Path) -> Params:
         name = values.get("kind")
         if not isinstance(name, str) or name not in KINDS:
             raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
-        kind: type[Params] = resolve_name(KINDS[name])
+        kind: type[Params] = resolve_name(KINDS[name].params)
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except FileNotFoundError, NotADirectoryError:
         if path.is_dir():

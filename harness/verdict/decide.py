@@ -9,21 +9,20 @@ One doubt often causes others, so ``reason`` names only the first; ``doubts`` in
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any
 
 import msgspec
 
 from linearizability.report.headline import during
 from telegraft.harness.faults.family import group_sizes
-from telegraft.harness.faults.ledger import FaultOutcome, Unreached
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import LEADER_FAMILIES, draw_schedule
-from telegraft.harness.message import Message, Text, as_message
+from telegraft.harness.message import as_message
 from telegraft.harness.params.base import Params
 from telegraft.harness.verdict import doubts
-from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.doubts import NodeCrashed
+from telegraft.harness.verdict.findings import Findings, SanityRow, success_row
 from telegraft.harness.verdict.found_violations import (
     class_of,
     counts_of,
@@ -36,10 +35,7 @@ from telegraft.harness.verdict.remarks import (
     HARNESS_RUN,
     Command,
     Doubt,
-    Hint,
-    Problem,
     Remark,
-    Suspicion,
 )
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import (
@@ -50,10 +46,8 @@ from telegraft.harness.verdict.result_keys import (
     Machine,
     OperationCounts,
     Outline,
-    PowerLossKeys,
     Rate,
     Requirement,
-    ScenarioKeys,
     SystemKeys,
     VerdictName,
 )
@@ -74,89 +68,6 @@ NODE_ERRORS = (NodeCrashed, doubts.NodeUnusable, doubts.FaultNotHealed, doubts.S
 """The doubts that only pass on an error. Several phases may meet the same one, as when a crash prevents a start."""
 
 
-class SanityRow(msgspec.Struct, frozen=True):
-    """An event that a run must observe at least ``required`` times to be ``valid``, and how often it was observed."""
-
-    name: str
-    required: int
-    observed: int
-    advice: Remark | str = ""  # what to do if there are too few
-
-    @property
-    def ok(self) -> bool:
-        return self.observed >= self.required
-
-    @property
-    def doubt(self) -> Doubt:
-        """The doubt about a run with too few."""
-        advice = Problem(detail=self.advice) if isinstance(self.advice, str) else self.advice
-        return doubts.TooFew(
-            event=self.name, required=self.required, observed=self.observed, advice=advice if self.advice else None
-        )
-
-
-class PowerLoss(NamedTuple):
-    at_s: float
-    has_discarded: bool
-
-
-class Findings(msgspec.Struct):
-    """The evidence from which a run's verdict is derived."""
-
-    history_check: HistoryCheck
-    operations: dict[str, Tally]
-    faults: dict[str, int]  # family -> how often it fired
-    leader_changes: int
-    fault_outcomes: dict[str, dict[str, int]] = {}  # by family and outcome; see ``telegraft.harness.faults.ledger``
-    leader_problem: str = ""  # why the adapter never named a leader
-    untested: list[str] = []  # describes each fault that took effect, but tested nothing
-    unreached: dict[str, list[Unreached]] = {}  # by family, those of them that left a server running
-    faults_not_tried: list[str] = []  # families that the run could have had, but that were not requested
-    updates_until_healed: int = 0  # acknowledged before the last fault had healed
-    faults_required: tuple[str, ...] = ()  # families that must not be among the missed ones
-    fault_notes: list[Text] = []  # what individual faults did, or why they were missed
-    kinds: tuple[str, ...] = ()  # operations that must succeed, if the parameters do not list them
-    workload_rows: list[SanityRow] = []  # further events that the workload must have seen
-    violations: list[Violation] = []  # those besides the one that ``history_check`` proves
-    crashes: list[NodeCrashed] = []  # each crash or unclean shutdown that the supervisor saw
-    doubts: list[Doubt] = []  # what the phases and the checks have found; ``doubts_about`` derives further ones
-    kills_s: list[float] = []  # when the harness took a node down, apart from power losses
-    power_losses: list[PowerLoss] = []
-    hints: list[Hint] = []  # those that do not follow from the keys of the result
-    liveness: Text = ""  # what did not make progress after everything was healed, or empty
-    interrupted: bool = False
-    obstacle: str = ""  # why the run was waiting when it was interrupted
-    machine: dict[str, Any] = {}  # see ``telegraft.harness.run.machine_load``
-    rate: dict[str, Any] = {}  # see ``telegraft.harness.run.rate_monitor``
-    also_covered: str = ""  # what a valid verdict covers besides the history
-    not_checked: list[str] = []  # what the other checks that passed have left out
-    messages: list[Message] = []  # texts of further keys, of which the summary shows a part
-    warnings: list[Suspicion] = []
-    uncounted: Mapping[str, int] = {}  # see ``Recorder.begin_counting``
-    has_ended_early: bool = False  # with its control
-    system_keys: SystemKeys = msgspec.field(default_factory=SystemKeys)  # the result gets only the keys that are set
-    power_loss_keys: PowerLossKeys = msgspec.field(default_factory=PowerLossKeys)
-    scenario_keys: ScenarioKeys = msgspec.field(default_factory=ScenarioKeys)
-
-    def has_anomaly(self, anomaly: str) -> bool:
-        return any(violation.anomaly == anomaly for violation in self.violations)
-
-    def cover(self, clause: str) -> None:
-        self.also_covered = "; ".join(filter(None, [self.also_covered, clause]))
-
-    def count(self, family: str, outcome: FaultOutcome) -> int:
-        return self.fault_outcomes.get(family, {}).get(outcome, 0)
-
-    @property
-    def faults_missed(self) -> list[str]:
-        """The requested families of which no fault was tested."""
-        return [name for name in self.faults if not self.count(name, "tested")]
-
-
-def success_row(kind: str, observed: int) -> SanityRow:
-    return SanityRow(f"{kind} that succeeded and was not rejected", 1, observed)
-
-
 def sanity_rows(params: Params, findings: Findings) -> list[SanityRow]:
     """Return the events that the run must observe to be ``valid``, each with its required and observed count."""
     tallies = findings.operations
@@ -167,7 +78,7 @@ def sanity_rows(params: Params, findings: Findings) -> list[SanityRow]:
     if params.faults:
         name = "updates that succeeded before the last fault healed"
         rows.append(SanityRow(name, params.needed(MIN_UPDATES), findings.updates_until_healed))
-    for kind in params.kinds or findings.kinds:
+    for kind in params.kinds:
         tally = tallies.get(kind, Tally())
         rows.append(success_row(kind, tally.ok - tally.rejected - findings.uncounted.get(kind, 0)))
     rows += findings.workload_rows
@@ -212,7 +123,7 @@ def decide(findings: Findings, rows: Sequence[SanityRow], command: Command = HAR
     if found := doubts_about(findings, rows):
         return "unknown", found[0].sentence(command)
     gaps = [missed_faults(findings), *(hint for hint in findings.hints if isinstance(hint, FaultsLeftOut))]
-    covered = [history_check.reason, findings.also_covered]
+    covered = [history_check.reason, *findings.also_covered]
     return "valid", "; ".join(filter(None, [*covered, *(gap.sentence(command) for gap in gaps if gap)]))
 
 
@@ -221,12 +132,13 @@ def missed_faults(findings: Findings) -> doubts.FaultsMissed | None:
     missed = findings.faults_missed
     if not missed:
         return None
-    fired = [name for name in missed if findings.faults[name] and name not in findings.unreached]
+    unreached = {name: causes[0].reason for name in missed if (causes := findings.unreached_of(name))}
+    fired = [name for name in missed if findings.faults[name] and name not in unreached]
     return doubts.FaultsMissed(
         not_fired=[name for name in missed if not findings.faults[name]],
         ineffective=[name for name in fired if not findings.count(name, "untested")],
         untested=[name for name in fired if findings.count(name, "untested")],
-        unreached={name: causes[0].reason for name, causes in findings.unreached.items() if name in missed},
+        unreached=unreached,
         has_workload_begun=bool(findings.operations),
         has_notes=bool(findings.fault_notes),
     )
@@ -235,7 +147,7 @@ def missed_faults(findings: Findings) -> doubts.FaultsMissed | None:
 def doubts_about(findings: Findings, rows: Sequence[SanityRow]) -> list[Doubt]:
     """Return every reason why the run cannot be ``valid``, with likely root causes first."""
     found: list[Doubt] = [doubts.Interrupted(obstacle=findings.obstacle)] if findings.interrupted else []
-    unreached = dict.fromkeys(cause.doubt for causes in findings.unreached.values() for cause in causes)
+    unreached = dict.fromkeys(cause.doubt for cause in findings.unreached.values())
     found += [doubts.ServerNotReached(detail=text) for text in unreached if text]
     observed = [*findings.crashes, *findings.doubts]
     observed.sort(key=lambda doubt: not isinstance(doubt, doubts.AllNodesExited))
@@ -249,7 +161,8 @@ def doubts_about(findings: Findings, rows: Sequence[SanityRow]) -> list[Doubt]:
         found.append(doubts.HistoryUndecided(detail=findings.history_check.message))
     if found and findings.has_ended_early:  # which explains all that it has not seen
         return found
-    excused = {name for name, causes in findings.unreached.items() if all(cause.is_harmless for cause in causes)}
+    families = {fault.family for fault in findings.unreached}
+    excused = {name for name in families if all(cause.is_harmless for cause in findings.unreached_of(name))}
     required = set(findings.faults_required) - excused
     if required.intersection(findings.faults_missed) and (missed := missed_faults(findings)):
         found.append(missed)
@@ -274,7 +187,7 @@ def _without_untested(findings: Findings) -> Findings:
     outcomes = {}
     notes = []
     for family, row in findings.fault_outcomes.items():
-        unreached = findings.unreached.get(family, [])
+        unreached = findings.unreached_of(family)
         outcomes[family] = row | {
             "tested": row["tested"] + row["untested"] - len(unreached),
             "untested": len(unreached),
@@ -350,13 +263,13 @@ def result_of(
         replay=replay,
         outlines=_outlines(word, reason, findings, found),
     )
-    warning_keys = SystemKeys()
+    groups = [common, *findings.keys]
     if findings.warnings or params.loses_power:
-        warning_keys = SystemKeys(warnings=_sentences(findings.warnings), coded_warnings=findings.warnings)
-
+        groups.append(SystemKeys(warnings=_sentences(findings.warnings), coded_warnings=findings.warnings))
     if history_check.guarantee or history_check.labels or (history_check.examples and violations):
-        findings.system_keys.examples = [Example.model_validate(example) for example in history_check.examples]
-    result = _combined(common, warning_keys, findings.system_keys, findings.power_loss_keys, findings.scenario_keys)
+        groups.append(SystemKeys(examples=[Example.model_validate(example) for example in history_check.examples]))
+
+    result = _combined(*groups)
     if violations and _follows_power_loss(violations[0], findings):
         result.suspect_syncs()
     return result
@@ -387,7 +300,8 @@ def _follows_power_loss(violation: Violation, findings: Findings) -> bool:
 
 def _outlines(word: VerdictName, reason: str, findings: Findings, found: Sequence[Doubt]) -> list[Outline]:
     """Return the parts of the texts that the summary takes apart, where the stored keys would not give them back."""
-    texts = [*findings.messages, *(doubt.message(HARNESS_RUN) for doubt in found if hasattr(doubt, "detail"))]
+    texts = list(map(as_message, findings.outlined))
+    texts += [doubt.message(HARNESS_RUN) for doubt in found if hasattr(doubt, "detail")]
     texts += map(as_message, findings.fault_notes)
     if word == "invalid":
         texts += [doubt.message(HARNESS_RUN) for doubt in (*findings.crashes, *findings.doubts)]

@@ -1,21 +1,28 @@
-"""Defines what a check may find, and merges the findings of all checks, whatever their order."""
+"""Merges the findings of all checks, whatever their order."""
 
-from collections.abc import Collection, Sequence
-from typing import NamedTuple, TypeAlias
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from telegraft.harness.message import joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.remarks import KINDS, Doubt, PossibleCause, Problem, Suspicion
-from telegraft.harness.verdict.violations import Violation, ranked
-
-NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
-"""The anomalies that a lost write cannot cause. A stale read may be its first sign."""
-
-UNSETTLED = ("lost-write", "undercount", "impossible-sum")
-"""The anomalies that a correct, eventually consistent system shows until it has settled."""
+from telegraft.harness.verdict.findings import (
+    Comment,
+    Covered,
+    Excuse,
+    FaultNote,
+    Finding,
+    Findings,
+    NotChecked,
+    Outlined,
+    SanityRow,
+    Stall,
+    StallNote,
+)
+from telegraft.harness.verdict.remarks import KINDS, Doubt, Hint, PossibleCause, Problem, Suspicion
+from telegraft.harness.verdict.result_keys import Keys
+from telegraft.harness.verdict.violations import CrashImage, Loss, Violation
 
 RANKS: Sequence[type[Doubt]] = (
     doubts.ReplyBeyondLimit,
@@ -60,67 +67,67 @@ RANKS: Sequence[type[Doubt]] = (
 """The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""
 
 
-class Excuse(NamedTuple):
-    """A doubt that explains violations, and counts only if none remains. If it stands anyway, yield it alone too."""
-
-    doubt: Doubt | None
-    only: Collection[str] = ()  # the anomalies that it explains, if not all of the history
-    never: Collection[str] = ()
-    from_start: bool = False  # it would show at once, so it explains nothing that begins only after a fault
-    reason: str = ""  # why the history is undecided, unless that is a mistake in the set-up
-
-    def explains(self, check: HistoryCheck, anomaly: str = "") -> bool:
-        """Return whether it explains this anomaly of an invalid ``check``, by default the one that it reports."""
-        return self.covers(anomaly or check.anomaly or next(iter(check.violations), ""), check.follows_fault)
-
-    def covers(self, anomaly: str, follows_fault: bool) -> bool:
-        if self.from_start and follows_fault:
-            return False
-        return anomaly in self.only if self.only else anomaly not in self.never
-
-
-class Comment(NamedTuple):
-    """Words around the checker's reason, unless its violations are excused. See ``HistoryCheck.amended``."""
-
-    before: str = ""
-    after: str = ""
-    remark: str = ""
-
-
-Finding: TypeAlias = Violation | Doubt | Excuse | Suspicion | Comment
+def of_kind[T](kind: type[T], found: Iterable[object]) -> list[T]:
+    return [finding for finding in found if isinstance(finding, kind)]
 
 
 def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
-    """Return the run's own ``findings`` with what its checks have ``found``."""
-    excuses = [excuse for excuse in found if isinstance(excuse, Excuse)]
+    """Return what the run has measured, with what its checks have ``found``."""
+    excuses = of_kind(Excuse, found)
     history, used = _without_excused(findings.history_check, excuses)
     if not used:
-        comments = [comment for comment in found if isinstance(comment, Comment)]
-        for comment in sorted(comments, key=lambda comment: (comment.remark, comment)):
+        for comment in sorted(of_kind(Comment, found), key=lambda comment: (comment.remark, comment)):
             history = history.amended(*comment)
 
-    remarks = [*found, *findings.warnings, *(excuse.doubt for excuse in used)]
+    remarks = [*found, *(excuse.doubt for excuse in used)]
     if findings.history_check.verdict != "invalid" or any(not excuse.reason for excuse in used):
         remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
 
-    violations: dict[str, Violation] = {}  # the first of each anomaly
-    for violation in ranked(violation for violation in found if isinstance(violation, Violation)):
+    violations: list[Violation] = []
+    for violation in of_kind(Violation, found):
         if any(excuse.only and excuse.covers(violation.anomaly, violation.follows_fault) for excuse in excuses):
             remarks.append(violation.undecided())
-        else:
-            violations.setdefault(violation.anomaly, violation)
+        elif not isinstance(violation, Loss) and not _repeats_image(violation, violations):
+            violations.append(violation)
 
-    new_doubts: list[Doubt] = []
-    for remark in remarks:
-        if isinstance(remark, Doubt) and remark not in new_doubts:
-            new_doubts.append(remark)
-    return replace(
+    distinct_doubts: list[Doubt] = []
+    for doubt in of_kind(Doubt, remarks):
+        if doubt not in distinct_doubts:
+            distinct_doubts.append(doubt)
+
+    judged = replace(
         findings,
         history_check=history,
-        violations=[*findings.violations, *violations.values()],
-        doubts=sorted([*findings.doubts, *new_doubts], key=_rank),
-        warnings=sorted((w for w in remarks if isinstance(w, Suspicion)), key=lambda w: list(KINDS).index(w.code)),
+        violations=violations,
+        doubts=sorted(distinct_doubts, key=_rank),
+        liveness=joined(*(stall.text for stall in of_kind(Stall, found)), separator="; "),
+        workload_rows=of_kind(SanityRow, found),
+        warnings=sorted(of_kind(Suspicion, remarks), key=lambda warning: list(KINDS).index(warning.code)),
     )
+    return explained(judged, found)
+
+
+def explained(findings: Findings, found: Sequence[Finding]) -> Findings:
+    """Add each ``Explanation`` among the ``found``. The verdict stays the same."""
+    losses = of_kind(Loss, found) if findings.history_check.verdict == "invalid" else []
+    sentences = [note.sentence for note in of_kind(StallNote, found)]
+    return replace(
+        findings,
+        violations=[*findings.violations, *losses],
+        liveness=joined(findings.liveness, *sentences) if findings.liveness else "",
+        hints=[*findings.hints, *of_kind(Hint, found)],
+        keys=[*findings.keys, *of_kind(Keys, found)],
+        also_covered=[*findings.also_covered, *(covered.clause for covered in of_kind(Covered, found))],
+        not_checked=[*findings.not_checked, *(gap.subject for gap in of_kind(NotChecked, found))],
+        fault_notes=[*findings.fault_notes, *(note.text for note in of_kind(FaultNote, found))],
+        outlined=[*findings.outlined, *(outlined.text for outlined in of_kind(Outlined, found))],
+    )
+
+
+def _repeats_image(violation: Violation, earlier: Iterable[Violation]) -> bool:
+    """The key ``crash_images`` lists all their findings, so the first of each anomaly suffices."""
+    anomalies = {image.anomaly for image in of_kind(CrashImage, earlier)}
+    return isinstance(violation, CrashImage) and violation.anomaly in anomalies
 
 
 def _without_excused(check: HistoryCheck, excuses: Sequence[Excuse]) -> tuple[HistoryCheck, list[Excuse]]:

@@ -1,4 +1,7 @@
-"""The violations that make a run invalid, and their ranking. Their codes and fields are public, unlike their words.
+"""Everything that makes a run invalid: one class for each kind of violation, and their ranking.
+
+A run is invalid if its history is, or if a check yields one of these, unless a mistake in the set-up explains that.
+Their codes and fields are public, unlike their words.
 
 A violation keeps what it quotes, such as a node's error, in fields. Each output asks it for the words that it needs.
 """
@@ -20,6 +23,15 @@ LOST_WRITE = "lost-write"
 NON_DURABLE_READ = "non-durable-read"
 NOT_DETERMINISTIC = "not-deterministic"
 TWO_LEADERS = "election-safety"
+
+# The anomalies of an ``OtherViolation``, which the checks of the chat find outside its history.
+AUTHENTICATION_BYPASS = "authentication-bypass"  # a request succeeded with a revoked session, or without a token
+READ_AFTER_DELETION = "read-after-deletion"  # a node still showed a deleted chat or a closed account
+WRONG_DELIVERY = "wrong-delivery"  # a subscriber missed a message, or got one twice, out of order or without the right
+WRONG_RESPONSE = "wrong-response"  # a visitor's plain HTTP request got a wrong status or header
+DIVERGED_REPLICA = "diverged-replica"  # a node with intact files found that its state differed from the others'
+KEPT_BYTES = "kept-bytes"  # a database still had the bytes of a deleted file
+FAILED_AUDIT = "failed-audit"  # the bulk messages of the scripted day were not read back as written
 
 REJOIN = "rejoin"
 """What a member that stays up, but never serves again, cannot do."""
@@ -489,6 +501,8 @@ def ranked(violations: Iterable[Violation]) -> list[Violation]:
 def _rank(violation: Violation) -> tuple[int, int]:
     if isinstance(violation, Loss) and not violation.is_first:
         return RANKS.index(InvalidHistory), 1
+    if isinstance(violation, FailedRestart):  # a node that runs but does not serve comes first
+        return RANKS.index(FailedRestart), violation.cannot == "restart"
     kinds = type(violation).__mro__
     if isinstance(violation, OtherViolation):  # it has the rank of its anomaly
         kinds = (*(kind for kind in RANKS if getattr(kind, "code", "") == violation.anomaly), *kinds)

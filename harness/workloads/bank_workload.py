@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from telegraft.harness.params.shape import ShapeRanges
-from telegraft.harness.workloads.workload import CONTROL, BuiltInWorkload, Client, Request
+from telegraft.harness.workloads.workload import BuiltInWorkload, Client, Request
 lazy from linearizability.models.bank.balances import parse_balances
 
 BANK_TOTAL = "bank-total"
@@ -37,10 +37,6 @@ class Transfers(BuiltInWorkload):
     operations = ("read", "transfer")
     model = BANK_TOTAL
     partition_by = ""
-
-    def run_checks(self) -> list[str]:
-        checks = ["telegraft.harness.checks.history.bank:Bank"]
-        return [*checks, CONTROL] if type(self) is Transfers else checks
 
     def shape_ranges(self) -> ShapeRanges:
         return {"keys": (MIN_ACCOUNTS, 4, 8, 16), "read_percent": (15, 30, 60)}

@@ -13,7 +13,7 @@ from typing import Any
 
 from telegraft.harness.params.shape import ShapeRanges
 from telegraft.harness.workloads.bank_workload import BANK_TOTAL, Transfers
-from telegraft.harness.workloads.workload import CONTROL, BuiltInWorkload, Client, Request, Workload
+from telegraft.harness.workloads.workload import BuiltInWorkload, Client, Request, Workload
 
 KEYS = 4
 """The number of keys in use at a time."""
@@ -58,14 +58,6 @@ TRANSACTION_SHAPES: ShapeRanges = {
 
 KEY_PARTS = ("keys", "skew", "key_updates")
 
-# A user's subclass gets none of these, because its keys and values may mean something else.
-KEY_CHECKS = [
-    CONTROL,
-    "telegraft.harness.checks.setup.initial_data:EmptyKeys",
-    "telegraft.harness.checks.setup.health_check:HealthCheck",
-]
-VALUE_CHECKS = [*KEY_CHECKS, "telegraft.harness.checks.setup.read_values:WrittenValues"]
-
 
 def _overrides(workload: Workload, base: type[Workload], name: str) -> bool:
     """Return whether the instance, or a class that precedes ``base``, sets this attribute."""
@@ -92,10 +84,6 @@ class Mix(BuiltInWorkload):
         self.operations = tuple(self.weights)
         self.read, self.update = self.operations[:2]
         self.partition_by = "" if self.model == "kv" else "key"
-
-    def run_checks(self) -> Iterable[str]:
-        checks = KEY_CHECKS if self.increments else VALUE_CHECKS
-        return checks if type(self) is Mix else ()
 
     def shape_ranges(self) -> ShapeRanges:
         if self.read_removes:
@@ -171,10 +159,6 @@ class DigitCounter(Mix):
     excuse a doubled one. With lasting keys, the check would have to try the subsets of dozens of such adds.
     """
 
-    def run_checks(self) -> Iterable[str]:
-        checks = [*VALUE_CHECKS, "telegraft.harness.checks.history.counter_digits:CounterDigits"]
-        return checks if type(self) is DigitCounter else ()
-
     def generate(self, client: Client) -> Request:
         [f] = client.rng.choices(self.operations, self._shaped_weights(client))
         return self.read_request(self._key(client)) if f == self.read else self._next_add(client)
@@ -205,9 +189,6 @@ class ListAppend(BuiltInWorkload):
 
     keys = 8
     max_steps = 4
-
-    def run_checks(self) -> Iterable[str]:
-        return KEY_CHECKS if type(self) is ListAppend else ()
 
     def shape_ranges(self) -> ShapeRanges:
         fixed = {name for name in ("keys", "max_steps") if _overrides(self, ListAppend, name)}

@@ -12,9 +12,9 @@ class HistoryFile(io.FileIO):
     A violation in the beginning of a history is one of the whole, whereas a gap could make up one.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, on_failure: Callable[[OSError], None]) -> None:
         super().__init__(path, "wb")
-        self.on_failure: Callable[[OSError], None] = lambda error: None
+        self._on_failure = on_failure
         self._whole_bytes = 0
         self._has_failed = False
 
@@ -24,7 +24,7 @@ class HistoryFile(io.FileIO):
                 self._append(record)
             except OSError as error:
                 self._has_failed = True
-                self.on_failure(error)
+                self._on_failure(error)
                 self.truncate(self._whole_bytes)
         return len(record)
 

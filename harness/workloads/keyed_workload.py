@@ -124,13 +124,14 @@ class KeyedWorkload:
         wait: BacklogWait | None = None,
         first_generation: int = 0,
         jobs: JobFlow | None = None,
+        time_scale: float = 1.0,
     ) -> None:
         self._jobs = jobs
         self._params = params
         self._workload = CheckedWorkload(workload)
         self.nodes = list(range(1, params.nodes + 1))
         """The nodes through which the final operations go."""
-        self.timeout_s = params.operation_timeout_s
+        self.timeout_s = params.operation_timeout_s * time_scale
         self._move_on_after = move_on_after
         self._wait = wait
         self.shortfall: Shortfall | None = None

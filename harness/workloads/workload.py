@@ -20,8 +20,6 @@ RECENT_VALUES = 4
 
 READS = ("read", "get")
 
-CONTROL = "telegraft.harness.checks.setup.control:Control"
-"""The check that every ``BuiltInWorkload`` has, unless a user has changed it in a subclass."""
 
 FINAL_READ = "final-read"
 """The name in the history of a ``read`` after an eventually consistent system has settled. Adapters see ``read``."""
@@ -137,7 +135,3 @@ class BuiltInWorkload(Workload):
     """A workload whose meaning the harness knows. Its clients hold nothing, such as a lock, between operations."""
 
     max_clients = MAX_CLIENTS
-
-    @abstractmethod
-    def run_checks(self) -> Iterable[str]:
-        """Name the checks that it adds to a run with ``--system``, as ``module:class``, so only that imports them."""

@@ -18,11 +18,11 @@ import msgspec
 import trio
 
 from telegraft.harness.bench.framework import BenchmarkError, launch, output_tail, python
+from telegraft.harness.cluster.machine_load import process_cpu_s
 from telegraft.harness.cluster.network.links import CLIENTS
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.cluster.node import NodeState, SupervisedNode
-from telegraft.harness.run.machine_load import process_cpu_s
-from telegraft.harness.run.shared_proxies import SharedProxies
+from telegraft.harness.systems.clusters.shared_proxies import SharedProxies
 from telegraft.harness.systems.system import Site
 from telegraft.impl.runtime import event_loop
 

@@ -28,8 +28,8 @@ from typing import Any, ClassVar, NamedTuple, TypeAlias
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.harness.bench.load.codecs import Codec, EventStreamCodec
 from telegraft.harness.bench.load.tls import connect
+from telegraft.harness.cluster.machine_load import cpu_times_of
 from telegraft.harness.http1 import retry_after_s
-from telegraft.harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
 

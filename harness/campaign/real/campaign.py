@@ -454,7 +454,7 @@ class CampaignRun:
         left_s = self._deadline - self.clock() if self._deadline < math.inf else self.campaign.shrink_s
         deadline = self.clock() + left_s
         # A trial must show the same anomaly, which an earlier one of another kind would hide.
-        plan = replace(plan, params=plan.params.model_copy(update={"fail_fast": False}))
+        plan = replace(plan, params=plan.params.changed(fail_fast=False))
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
         plan = replace(plan, longest_faults_s=math.inf)
         if plan.params.topology.tiers:  # only the saved schedule has the links that the run chose

@@ -30,12 +30,13 @@ from telegraft.harness.campaign.processes import (
 from telegraft.harness.campaign.real.incomplete_runs import is_short_of_time
 from telegraft.harness.cluster.reaper import adopt_orphans, kill_descendants
 from telegraft.harness.message import prefixed
-from telegraft.harness.one_run import run, run_class
 from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER, TimeLimits
+from telegraft.harness.run.one_run import run
+from telegraft.harness.run.progress import FAILURES_SHOWN_AFTER
 from telegraft.harness.run.run_setup import enter_network
+from telegraft.harness.run.state import TimeLimits
 from telegraft.harness.verdict.doubts import NeverSucceeded
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.result import Result
@@ -103,7 +104,7 @@ def run_plans(
 
 
 def warm_up() -> None:
-    import_module("telegraft.harness.system_runs.system_run")
+    import_module("telegraft.harness.run.adapter.nodes")
 
 
 FORK_SERVER = ForkServer(warm_up)
@@ -151,10 +152,9 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
 def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     started = time.monotonic()
     enter_network(plan.params)
-    kind = run_class(plan.params)
     limits = TimeLimits(plan.deadline, plan.longest_faults_s)
     try:
-        done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, limits=limits))
+        done = trio.run(partial(run, plan.params, plan.out, display, report=plan.report, limits=limits))
     except OSError as error:
         return NoResult(f"the run cannot be recorded: {error.strerror or error}")
     if done.interrupted and done.result.verdict != "invalid":

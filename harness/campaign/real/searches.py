@@ -101,7 +101,7 @@ def _split(params: Params, families: list[str], share: float, changes: dict[str,
     """Yield one search for the families that apply, and then one for each of the others."""
     obstacles = {name: _obstacle_to(name, params) for name in families}
     if possible := tuple(name for name in params.families if obstacles.get(name) == ""):
-        yield Search(_with(params.model_copy(update=changes), possible), possible, share)
+        yield Search(_with(params.changed(**changes), possible), possible, share)
     for name in families:
         if obstacles[name]:
             yield Search(params, (name,), share, obstacle=obstacles[name])
@@ -121,7 +121,7 @@ def _obstacle_to(name: str, params: Params) -> str:
 
 
 def _with(params: Params, faults: tuple[str, ...]) -> Params:
-    return _without_idle_options(params.model_copy(update={"faults": faults, "named_faults": faults}))
+    return _without_idle_options(params.changed(faults=faults, named_faults=faults))
 
 
 def _without_idle_options(params: Params) -> Params:
@@ -133,7 +133,7 @@ def _without_idle_options(params: Params) -> Params:
         changes |= {"targets": (), "fault_duration_s": None, "unsynced_loss": "all"}
     if not (params.has_power_faults or (params.lose_unsynced and params.kills_nodes)):
         changes |= {"lose_unsynced": False, "file_system": "posix", "unsynced_loss": "all"}
-    return params.model_copy(update=changes)
+    return params.changed(**changes)
 
 
 def _refusal(params: Params) -> str:

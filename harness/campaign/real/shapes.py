@@ -43,7 +43,7 @@ def campaign_params(
     params: Params, schedule: Path | None, seed: int, *, draws_shape: bool, given: Collection[str]
 ) -> Params:
     """Return the parameters of a campaign's seed. ``given`` names the fields of ``params`` that must not be drawn."""
-    params = params_of_seed(params, schedule, seed, draws_all=draws_shape).model_copy(update={"in_campaign": True})
+    params = params_of_seed(params, schedule, seed, draws_all=draws_shape).changed(in_campaign=True)
     return with_drawn_shape(params, given) if draws_shape else params
 
 
@@ -55,12 +55,12 @@ def with_drawn_shape(params: Params, given: Collection[str] = ()) -> Params:
     }
     if params.subject.distances:
         parts |= _draw_distance(params)
-    drawn = _with_parts(params.model_copy(update=load), parts)
+    drawn = _with_parts(params.changed(**load), parts)
     if drawn.planned_operations > MAX_OPERATIONS:
         drawn = _with_parts(drawn, parts | {"burst": 1})
     drawn = _with_data_limit(drawn, DRAWN_DATA_BYTES)
 
-    result = drawn.model_copy(update={name: getattr(params, name) for name in given})
+    result = drawn.changed(**{name: getattr(params, name) for name in given})
     result = _with_parts(result, drawn.shape.model_dump() | params.shape.model_dump(exclude_none=True))
     return _with_data_limit(result, MAX_DATA_BYTES) if params.shape.value_bytes is None else result
 
@@ -90,7 +90,7 @@ def _draw_distance(params: Params) -> dict[str, float]:
 
 
 def _with_parts(params: Params, parts: dict[str, float]) -> Params:
-    return params.model_copy(update={"shape": Shape.model_validate(parts)})
+    return params.changed(shape=Shape.model_validate(parts))
 
 
 def _with_data_limit(params: Params, limit_bytes: int) -> Params:

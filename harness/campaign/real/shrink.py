@@ -73,7 +73,7 @@ def with_faults(plan: RunPlan, faults: Iterable[FaultPlan]) -> RunPlan:
     params = plan.params.with_schedule(faults)
     end_s = max((fault.end_ms / 1000 for fault in params.schedule or ()), default=LEAD_IN_S)
     update = {"duration_s": min(float(math.ceil(end_s + TAIL_S)), params.duration_s), "fault_duration_s": None}
-    return replace(plan, params=params.model_copy(update=update), attempt=0)
+    return replace(plan, params=params.changed(**update), attempt=0)
 
 
 def candidates(plan: RunPlan, schedules: Iterable[Iterable[FaultPlan]]) -> Iterator[RunPlan]:

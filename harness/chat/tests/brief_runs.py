@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, patch
 
 from telegraft.dev.sizes import sized
 lazy from telegraft.harness.chat.workloads.scenarios import Scenarios
-lazy from telegraft.harness.run import phases
+lazy from telegraft.harness.run import fault_phase
 lazy from telegraft.harness.verdict import decide
 lazy from telegraft.impl.cli import app
 
@@ -18,7 +18,7 @@ MIN_SUCCEEDED = 50
 
 if __name__ == "__main__":
     with (
-        patch.object(phases, "MIN_SUCCEEDED", MIN_SUCCEEDED),
+        patch.object(fault_phase, "MIN_SUCCEEDED", MIN_SUCCEEDED),
         patch.object(decide, "MIN_SUCCEEDED", MIN_SUCCEEDED),
         patch.object(Scenarios, "finish", AsyncMock()),
     ):

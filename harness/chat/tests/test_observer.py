@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from telegraft.harness.chat.cluster import Cluster, Node
-from telegraft.harness.chat.run import Observer
+from telegraft.harness.chat.observer import Observer
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.verdict.violations import TwoLeaders
 from telegraft.harness.workloads.recorder import Recorder

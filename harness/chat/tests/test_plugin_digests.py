@@ -5,9 +5,9 @@ import pytest
 
 from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import PluginParams
-from telegraft.harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
-from telegraft.harness.one_run import run
+from telegraft.harness.chat.plugin_clients import MAX_DIGESTS, Digests
 from telegraft.harness.run.display import Display
+from telegraft.harness.run.one_run import run
 from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
 from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison, difference
@@ -63,15 +63,15 @@ async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monk
     async def forgotten(api):
         return Comparison(0)
 
-    monkeypatch.setattr("telegraft.harness.chat.plugin_run.ask", forgotten)  # at the end of the run
-    monkeypatch.setattr("telegraft.harness.chat.plugin_run.BETWEEN_COMPARISONS_S", 0.5)
+    monkeypatch.setattr("telegraft.harness.chat.plugin_clients.ask", forgotten)  # at the end of the run
+    monkeypatch.setattr("telegraft.harness.chat.plugin_clients.BETWEEN_COMPARISONS_S", 0.5)
     put = '            state[key] = value\n            return True\n        case {"compare"'
     program = tmp_path / "kv.py"
     assert put in KV.read_text()
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
     params = PluginParams(seed=1, duration_s=sized(2, 3), clients=sized(2, 8), faults=(), state_machine=str(program))
-    record = (await run(params, tmp_path, Display(), PluginRun, report=False)).record
+    record = (await run(params, tmp_path, Display(), report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")
     assert 'The command: {"put":' in record["reason"]

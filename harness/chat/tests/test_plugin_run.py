@@ -16,13 +16,14 @@ import trio
 from telegraft.dev.seed_search import seeds_from
 from telegraft.dev.sizes import sized
 from telegraft.harness.chat.params import PluginParams
-from telegraft.harness.chat.plugin_run import KeyValueCaller
+from telegraft.harness.chat.plugin_clients import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.run_setup import with_local_code
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
-from telegraft.harness.verdict.decide import Findings, decide, sanity_rows, violations_in
+from telegraft.harness.verdict.decide import decide, sanity_rows, violations_in
+from telegraft.harness.verdict.findings import Findings
 from telegraft.harness.verdict.tests.sample_findings import all_tested
 from telegraft.harness.verdict.violations import ReplicasDiffer
 from telegraft.harness.workloads.built_in_workloads import MIXES
@@ -107,7 +108,13 @@ def findings(**found) -> Findings:
     operations = dict.fromkeys(PARAMS.kinds, Tally(ok=100))
     history_check = HistoryCheck("valid", "all is explained")
     return Findings(
-        history_check, operations, {"kill": 1}, 1, all_tested({"kill": 1}), updates_until_healed=200, **found
+        history_check,
+        operations,
+        {"kill": 1},
+        1,
+        fault_outcomes=all_tested({"kill": 1}),
+        updates_until_healed=200,
+        **found,
     )
 
 

@@ -10,29 +10,40 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
+from telegraft.harness.chat.checks import MIN_DELIVERED, Replicas
+from telegraft.harness.chat.clients import setup_file
+from telegraft.harness.chat.cluster import Cluster
 from telegraft.harness.chat.oracle.commands import COMMANDS
 from telegraft.harness.chat.params import ChatParams, PluginParams
-from telegraft.harness.chat.plugin_run import Digests, PluginRun
+from telegraft.harness.chat.plugin_clients import Determinism, Digests
 from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
-from telegraft.harness.chat.run import MIN_DELIVERED, ChatRun
 from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.scenarios import ADMIN
 from telegraft.harness.chat.workloads.sessions import Event as SessionEvent
 from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers
 from telegraft.harness.chat.workloads.subscription import Page, Subscription, ignore
-from telegraft.harness.one_run import run_clients, run_phases
 from telegraft.harness.report.page import write_report
-from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.tests.conclusion import (
+    check_in,
+    codes,
+    concluded,
+    give_cluster,
+    idle_run,
+    unmet,
+)
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.impl.chat.commands import Event, Message
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison
 from telegraft.impl.client.operator import OperatorError
 
 
-def chat_run(tmp_path, changes=None, *, sessions=True, secured=True):
+def chat_run(tmp_path, changes=None, *, sessions=True, secured=True, cluster=None):
     """Return a valid run. ``changes`` maps paths of attributes, such as ``users.markers.moves``, to other values."""
-    run = idle_run(ChatRun, ChatParams(seed=1, faults=(), sessions=sessions, secured=secured), tmp_path, KINDS)
-    users = run.users
+    run = idle_run(ChatParams(seed=1, faults=(), sessions=sessions, secured=secured), tmp_path, KINDS)
+    if cluster:
+        give_cluster(run, cluster)
+    users = run.clients.users
     users.markers.moves = 1
     users.sessions.probes = users.deletions.probes = int(sessions)
     users.sessions.without_token = int(secured)
@@ -45,9 +56,10 @@ def chat_run(tmp_path, changes=None, *, sessions=True, secured=True):
         sessions_ended=int(sessions),
         unread_chats=set(),
     )
+    parts = SimpleNamespace(users=users, requests=run.clients.requests, replicas=check_in(run, Replicas))
     for path, value in (changes or {}).items():
         *owners, name = path.split(".")
-        setattr(reduce(getattr, owners, run), name, value)
+        setattr(reduce(getattr, owners, parts), name, value)
     return run
 
 
@@ -64,8 +76,8 @@ def test_a_run_needs_only_the_checks_that_its_options_enable(sessions, secured, 
         ("users.deletions.violation", "read-after-deletion"),
         ("users.subscribers.violation", "wrong-delivery"),
         ("users.visitors.violation", "wrong-response"),
-        ("_divergence", "diverged-replica"),
-        ("_kept_bytes", "kept-bytes"),
+        ("replicas._divergence", "diverged-replica"),
+        ("replicas._kept_bytes", "kept-bytes"),
     ],
 )
 def test_a_violation_that_any_check_finds_makes_the_run_invalid(source, anomaly, tmp_path):
@@ -89,9 +101,9 @@ async def test_the_page_has_the_evidence_of_each_side_check(tmp_path, autojump_c
         subscriber._record(subscription, Page(tuple(Event(9, message) for message in messages), position))
 
     run = chat_run(tmp_path)
-    run.users.subscribers = Subscribers([subscriber])
-    run.users.subscribers._find_violation({9: log})
-    run.users.sessions.events += [SessionEvent("ended", 5, 1, 2, node=1), SessionEvent("used", 5, 3, 4, node=2)]
+    run.clients.users.subscribers = Subscribers([subscriber])
+    run.clients.users.subscribers._find_violation({9: log})
+    run.clients.users.sessions.events += [SessionEvent("ended", 5, 1, 2, node=1), SessionEvent("used", 5, 3, 4, node=2)]
     _, record = concluded(run)
 
     assert list(record["violations"]) == ["authentication-bypass", "wrong-delivery"]
@@ -156,16 +168,19 @@ def test_the_replay_must_have_checked_every_request_that_the_cluster_accepts(cha
 def test_without_a_log_each_operation_must_succeed_in_the_history(has_log, tmp_path):
     run = chat_run(tmp_path)
     name = COMMANDS[-1].name
-    del run.recorder.tallies[name]
+    del run.state.recorder.tallies[name]
     _, record = concluded(run, replayed() if has_log else HistoryCheck("valid", "all is explained"))
     assert unmet(record) == ([] if has_log else [f"{name} that succeeded and was not rejected"])
 
 
 @pytest.mark.parametrize("has_guests", [False, True])
 @pytest.mark.parametrize("liveness", ["", "no write"])
-def test_guests_are_named_but_change_no_verdict(has_guests, liveness, tmp_path):
+async def test_guests_are_named_but_change_no_verdict(has_guests, liveness, tmp_path):
     recording = SimpleNamespace(has_seen_guests=has_guests)
-    run = chat_run(tmp_path, {"recording": recording, "liveness": liveness, "users.subscribers.unread_chats": {7}})
+    run = chat_run(tmp_path, {"requests.recording": recording, "users.subscribers.unread_chats": {7}})
+    run.clients.users.workload = Mock()
+    run.clients.users.check_recovery = AsyncMock(return_value=liveness)
+    await run.clients.final_reads()
     _, record = concluded(run)
     assert codes(record) == (["no-progress"] if liveness else [])
     assert ("a guest may have" in record["liveness"]) == bool(has_guests and liveness)
@@ -173,14 +188,13 @@ def test_guests_are_named_but_change_no_verdict(has_guests, liveness, tmp_path):
 
 
 async def test_a_log_that_cannot_be_stored_is_a_doubt(tmp_path, monkeypatch):
-    async def nothing(self, test): ...
-
     def finish():
         raise OSError("disk full")
 
-    monkeypatch.setattr(ChatRun, "_attempt", nothing)
-    run = chat_run(tmp_path, {"recording": SimpleNamespace(finish=finish, has_seen_guests=False)})
-    await run_phases(run)
+    monkeypatch.setattr(Run, "_attempt", AsyncMock())
+    run = chat_run(tmp_path, {"requests.recording": SimpleNamespace(finish=finish, has_seen_guests=False)})
+    run.clients.users.subscribers.write = Mock()
+    await run.test_cluster()
     assert codes(concluded(run)[1]) == ["check-incomplete"]
 
 
@@ -194,10 +208,12 @@ async def test_the_search_for_deleted_files_reaches_the_verdict(outcome, verdict
             raise outcome
         return outcome
 
-    monkeypatch.setattr("telegraft.harness.chat.run.wait_until_purged", search)
+    monkeypatch.setattr("telegraft.harness.chat.checks.wait_until_purged", search)
     run = chat_run(tmp_path, {"users.scenarios.cast": {ADMIN: SimpleNamespace(token="", user_id=1)}})
-    service = SimpleNamespace(client=lambda lane: SimpleNamespace(in_session=lambda token, user_id: None))
-    await run._check_purge(SimpleNamespace(nodes={}, serving=set()), service)
+    run.clients.users.service = SimpleNamespace(
+        client=lambda lane: SimpleNamespace(in_session=lambda token, user_id: None)
+    )
+    await check_in(run, Replicas).after_final_reads()
     _, record = concluded(run)
     assert (record["verdict"], codes(record)) == (verdict, doubts)
 
@@ -205,18 +221,22 @@ async def test_the_search_for_deleted_files_reaches_the_verdict(outcome, verdict
 @pytest.mark.parametrize(("digest", "exit_code", "name"), [("a", 0, ""), ("b", 1, "not-deterministic")])
 def test_a_state_machine_whose_replicas_differ_is_invalid(digest, exit_code, name, tmp_path):
     params = PluginParams(seed=1, faults=(), state_machine="kv.py")
-    run = idle_run(PluginRun, params, tmp_path, params.kinds)
-    run.digests = Digests((1, 2))
-    run.digests.add(1, {7: ("a", "put")})
-    run.digests.add(2, {7: (digest, "put")})
+    run = idle_run(params, tmp_path, params.kinds)
+    digests = check_in(run, Determinism).digests = Digests((1, 2))
+    digests.add(1, {7: ("a", "put")})
+    digests.add(2, {7: (digest, "put")})
     found, record = concluded(run)
     assert (found, record["class"], record["anomaly"]) == (exit_code, name, name)
 
 
 def idle_cluster():
     """Return a cluster for final checks that are replaced. Its URL is never called."""
-    urls = {1: "http://127.0.0.1:1"}
-    return SimpleNamespace(nodes={1: Mock()}, serving={1}, guest_links={}, tls=None, client_urls=lambda: urls)
+    node = Mock(traced_disk=None, first_commands=[], may_exit=False, crashed="", node_id=1, state="down")
+    cluster = Cluster({1: node})
+    cluster.client_urls = lambda: {1: "http://127.0.0.1:1"}
+    cluster.take_failures = list
+    cluster.stop = AsyncMock()
+    return cluster
 
 
 @pytest.mark.parametrize(
@@ -233,19 +253,20 @@ async def test_each_final_check_of_the_chat_reaches_the_verdict(failing, verdict
     def outcome(check):
         return "it went wrong" if check == failing else ""
 
-    run = chat_run(tmp_path, sessions=False, secured=False)
-    users = run.users
-    users.set_up = users.add_scenarios = run.work = AsyncMock()
-    users.subscribe = users.workload = Mock()
+    run = chat_run(tmp_path, sessions=False, secured=False, cluster=idle_cluster())
+    users = run.clients.users
+    users.set_up = users.add_scenarios = run._work = run._heal = AsyncMock()
+    users.subscribe = users.workload = users.service = Mock()
     users.scenarios.cast = {ADMIN: SimpleNamespace(token="", user_id=1)}
-    run._setup_file.touch()
+    setup_file(run.state.folder).touch()
 
     users.check_recovery = AsyncMock(return_value=outcome("recovery"))
-    run._compare_after_damage = AsyncMock(return_value=outcome("comparison"))
-    monkeypatch.setattr("telegraft.harness.chat.run.wait_until_purged", AsyncMock(return_value=outcome("purge")))
-    monkeypatch.setattr("telegraft.harness.chat.run.unexplained_divergence", lambda nodes: outcome("divergence"))
-    await run_clients(run, idle_cluster(), run.params)
-    run.recording.finish()
+    run.clients._compare_after_damage = AsyncMock(return_value=outcome("comparison"))
+    monkeypatch.setattr("telegraft.harness.chat.checks.wait_until_purged", AsyncMock(return_value=outcome("purge")))
+    monkeypatch.setattr("telegraft.harness.chat.checks.unexplained_divergence", lambda nodes: outcome("divergence"))
+    await run.use_clients()
+    await run._stop()
+    run.clients.requests.recording.finish()
 
     _, record = concluded(run)
     assert (record["verdict"], codes(record)) == (verdict, doubts)
@@ -265,13 +286,13 @@ async def test_each_final_check_of_a_state_machine_reaches_the_verdict(
     progress, reads, comparison, verdict, doubts, tmp_path, monkeypatch
 ):
     workload = AsyncMock(**{"wait_for_progress.return_value": progress, "read_everything.return_value": reads})
-    monkeypatch.setattr("telegraft.harness.chat.plugin_run.KeyedWorkload", lambda *arguments: workload)
-    monkeypatch.setattr("telegraft.harness.chat.plugin_run.ask", AsyncMock(side_effect=[comparison]))
+    monkeypatch.setattr("telegraft.harness.chat.plugin_clients.KeyedWorkload", lambda *_, **__: workload)
+    monkeypatch.setattr("telegraft.harness.chat.plugin_clients.ask", AsyncMock(side_effect=[comparison]))
     params = PluginParams(seed=1, faults=(), state_machine="kv.py")
-    run = idle_run(PluginRun, params, tmp_path, params.kinds)
-    run.digests = Digests((1, 2))
-    run.work = AsyncMock()
-    await run_clients(run, idle_cluster(), params)
+    run = idle_run(params, tmp_path, params.kinds)
+    give_cluster(run, idle_cluster())
+    run._work = run._heal = AsyncMock()
+    await run.use_clients()
 
     _, record = concluded(run)
     assert (record["verdict"], codes(record)) == (verdict, doubts)

@@ -9,10 +9,11 @@ import trio
 import trio.testing
 
 from telegraft.dev.sizes import sampled, sized
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.tests.brief_runs import TELEGRAFT
-from telegraft.harness.run.system_cluster import prepare
-from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
+from telegraft.harness.params.base import DEFAULT_FAULTS
+from telegraft.harness.run.run_setup import params_of_system
+from telegraft.harness.systems.clusters.system_cluster import prepare
+from telegraft.harness.systems.params import SYSTEM_FAULTS
 from telegraft.harness.systems.registry import load
 
 PATIENCE_S = 240.0
@@ -25,9 +26,10 @@ def harness_run(arguments: str, out: Path):
 
 
 def test_with_a_generic_workload_disk_faults_run_on_request():
-    assert params_for(ChatParams(seed=1), "chat", "", [], chose_faults=False).faults == SYSTEM_FAULTS
-    named = ChatParams(seed=1, named_faults=("disk-full",))
-    assert params_for(named, "chat", "", [], chose_faults=False).faults == (*SYSTEM_FAULTS, "disk-full")
+    given = {"seed": 1, "faults": DEFAULT_FAULTS}
+    assert params_of_system("chat", "", [], given).faults == SYSTEM_FAULTS
+    named = given | {"named_faults": ("disk-full",)}
+    assert params_of_system("chat", "", [], named).faults == (*SYSTEM_FAULTS, "disk-full")
 
 
 async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder(tmp_path):

@@ -182,6 +182,7 @@ class ChatWorkload:
         recorder: Recorder,
         caller_of: Callable[[int], Caller],
         move_on_after: TimeLimit = trio.move_on_after,
+        time_scale: float = 1.0,
     ) -> None:
         self._move_on_after = move_on_after
         self._params = params
@@ -191,7 +192,7 @@ class ChatWorkload:
         ]
         self.nodes = list(range(1, params.nodes + 1))
         """The ids of the nodes that operations may name."""
-        self.timeout_s = params.operation_timeout_s
+        self.timeout_s = params.operation_timeout_s * time_scale
         self.mix: Mapping[str, int] = MIX
         """The weights of the actions. Set it before ``run``."""
         self.pinned_writers = 0

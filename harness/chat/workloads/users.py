@@ -24,6 +24,12 @@ from telegraft.harness.chat.workloads.subscribers import Subscribers
 from telegraft.harness.chat.workloads.subscription import Observer, ignore
 from telegraft.harness.chat.workloads.visitors import Visitors
 from telegraft.harness.randomness import substream
+from telegraft.harness.verdict.violations import (
+    AUTHENTICATION_BYPASS,
+    READ_AFTER_DELETION,
+    WRONG_DELIVERY,
+    WRONG_RESPONSE,
+)
 from telegraft.harness.workloads.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.subscriber_behavior import Behavior
@@ -48,7 +54,9 @@ class ChatUsers:
         recorder: Recorder,
         move_on_after: TimeLimit = trio.move_on_after,
         announce: Callable[[str], None] = lambda _: None,
+        time_scale: float = 1.0,
     ) -> None:
+        self._time_scale = time_scale
         self._params = params
         self._recorder = recorder
         self._move_on_after = move_on_after
@@ -64,17 +72,11 @@ class ChatUsers:
         self.visitors: Visitors | None = None
         self.scenarios: Scenarios | None = None
 
-    async def set_up(
-        self,
-        service: Service,
-        params: NodeParams | None = None,
-        claim: str = "",
-        before_login: Callable[[], None] = lambda: None,
-    ) -> None:
-        """Create the users and chats and, in a secured run, an administrator. ``params`` replaces the run's parameters
-        for the workload. ``claim`` is that of ``require_login``. Raises ``SetUpFailed``."""
+    async def set_up(self, service: Service, claim: str = "", before_login: Callable[[], None] = lambda: None) -> None:
+        """Create the users and chats and, in a secured run, an administrator. ``claim`` is that of ``require_login``.
+        Raises ``SetUpFailed``."""
         self.service = service
-        self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
+        self.workload = ChatWorkload(self._params, self._recorder, self._caller, self._move_on_after, self._time_scale)
         self._announce("setting up users and chats")
         if claim:  # these nodes require logins already, so they admit nobody before the administrator
             await self._require_login(claim)
@@ -236,16 +238,16 @@ class ChatUsers:
     def violations(self) -> dict[str, str]:
         """Return the first violation that each side check has found, or an empty string, by property."""
         return {
-            "authentication-bypass": self.sessions.violation(),
-            "read-after-deletion": self.deletions.violation,
-            "wrong-delivery": self.subscribers.violation,
-            "wrong-response": "" if self.visitors is None else self.visitors.violation,
+            AUTHENTICATION_BYPASS: self.sessions.violation(),
+            READ_AFTER_DELETION: self.deletions.violation,
+            WRONG_DELIVERY: self.subscribers.violation,
+            WRONG_RESPONSE: "" if self.visitors is None else self.visitors.violation,
         }
 
     def evidence(self) -> dict[str, list[Sighting]]:
         """Return what led to those ``violations`` whose sentence does not quote all that was seen."""
         return {
-            "authentication-bypass": self.sessions.evidence(),
-            "read-after-deletion": self.deletions.evidence,
-            "wrong-delivery": self.subscribers.evidence,
+            AUTHENTICATION_BYPASS: self.sessions.evidence(),
+            READ_AFTER_DELETION: self.deletions.evidence,
+            WRONG_DELIVERY: self.subscribers.evidence,
         }

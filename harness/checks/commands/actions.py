@@ -2,37 +2,44 @@
 
 from contextlib import suppress
 
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.faults.action_log import Removal
 from telegraft.harness.faults.episodes import becomes_healthy
 from telegraft.harness.faults.families.action import CallAction, DownAction
-from telegraft.harness.faults.family import FaultMissed
+from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.message import joined
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.verdict.findings import (
+    NEVER_LOSSES,
+    Excuse,
+)
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
 from telegraft.harness.verdict.warnings import ActionChangedNothing
 
 MAY_REFUSE = "Its member may rightly refuse to run, since the action has removed its files, or has failed"
 
 
-class Actions(Check):
-    _have_faults_begun = False
+class Actions(SystemCheck):
+    def __init__(
+        self, run: SystemView, system: System, check: CheckCommand | None, digest: DigestCommand | None
+    ) -> None:
+        super().__init__(run, system)
+        self._commands = {FAILED_CHECK: check, DIGEST_MISMATCH: digest}
+        self._have_faults_begun = False
 
-    async def before_faults(self) -> None:
+    async def before_faults(self, target: Target) -> None:
         self._have_faults_begun = True
 
-    async def after_faults(self) -> None:
+    async def after_faults(self, target: Target) -> None:
         """If the time has ended before their retries, find out whether the calls have failed only because of faults."""
         run = self.run
         failed = [name for name in run.actions.failures if not run.actions.successes[name]]
-        if not (failed and run.has_run_out_of_time and run.observer):
-            return
-        target = run.fault_target(self.cluster, run.observer)
-        if not await becomes_healthy(target):
+        if not (failed and run.course.faults_end == "time-limit" and await becomes_healthy(target)):
             return
         for family in map(self.params.families.get, failed):
             if isinstance(family, CallAction):
@@ -59,8 +66,7 @@ class Actions(Check):
         if not is_earlier:
             yield Excuse(doubt, never=NEVER_LOSSES, reason="the history lacks data that an action may have removed")
 
-        for kind, anomaly in ((CheckCommand, FAILED_CHECK), (DigestCommand, DIGEST_MISMATCH)):
-            check = self.context.checks.get(kind)
-            if isinstance(check, CheckCommand | DigestCommand) and check.verdict == "invalid":
+        for anomaly, command in self._commands.items():
+            if command and command.verdict == "invalid":
                 yield Excuse(doubt, only=(anomaly,))
                 yield doubt

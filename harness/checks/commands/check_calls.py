@@ -5,7 +5,8 @@ import re
 from dataclasses import dataclass
 
 from linearizability.shared_output.formatting import NS_PER_S, plural, shortened
-from telegraft.harness.faults.nemesis import RECOVERY_S, Nemesis
+from telegraft.harness.checks.run_view import NemesisView
+from telegraft.harness.faults.nemesis import RECOVERY_S
 from telegraft.harness.systems.service.commands import QUOTED_CHARS, Call
 
 NOT_EXECUTED = (126, 127)
@@ -113,7 +114,7 @@ class FaultExcuses:
         self._last_fault_ns = -math.inf
         self._recovered: set[int] = set()
 
-    def note_faults(self, nemesis: Nemesis | None, now_ns: int) -> None:
+    def note_faults(self, nemesis: NemesisView | None, now_ns: int) -> None:
         """Look at the faults, before and after each call."""
         if nemesis is None:
             return

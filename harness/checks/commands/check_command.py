@@ -12,7 +12,7 @@ that of the load, or for the application's use of a tier.
 
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import cycle
 from pathlib import Path
@@ -22,16 +22,19 @@ import trio
 
 from linearizability.report.headline import FaultContext, faults_during, listed_faults
 from linearizability.shared_output.formatting import NS_PER_S, plural
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
 from telegraft.harness.checks.history_calls import recorded_faults
+from telegraft.harness.checks.run_view import EarlyEnd
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
+from telegraft.harness.faults.family import Target
 from telegraft.harness.message import Text, joined
 from telegraft.harness.systems.adapter_calls import AdaptiveLimit
 from telegraft.harness.systems.service.commands import Call
-from telegraft.harness.systems.system import NotDone
+from telegraft.harness.systems.system import NotDone, System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Covered, Findings, NotChecked
 from telegraft.harness.verdict.result_keys import CheckOutcome, SystemKeys, VerdictName
 from telegraft.harness.verdict.violations import FAILED_CHECK, FailedCheck
 from telegraft.harness.workloads.add_backlog import has_recent_gain
@@ -75,8 +78,8 @@ class Complaint(NamedTuple):
 
 
 class CheckCommand(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self.verdict: VerdictName = "unknown"
         self._reason: Text = "`check` did not run after the workload"
         self._doubt: doubts.CheckUndecided | None = None
@@ -170,10 +173,10 @@ class CheckCommand(ServiceCheck):
 
     # --- the phases ---
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+    async def before_workload(self) -> None:
         if not self.system.description.check:
             return
-        self.run.enter("running `check` before the workload")
+        self.run.progress.enter("running `check` before the workload")
         limit_s = min(SET_UP_S, self.system.patience_s) * self.run.time_scale
         calls = await self._ask_all_nodes(limit_s)
         if self._complaint:
@@ -183,15 +186,15 @@ class CheckCommand(ServiceCheck):
             raise SetUpFailed(self._reason)
         self._usual_empty_lines = max(call.stdout.line_count for call in calls)
 
-    async def before_faults(self) -> None:
+    async def before_faults(self, target: Target) -> None:
         self._is_under_load.set()
         has_real_faults = self.params.faults and (self.params.nodes > 1 or not self.params.crash_states)
         if self.system.description.check_always and has_real_faults:
             await trio.sleep(CALM_S)
 
-    async def during_workload(self) -> None:
+    async def during_workload(self) -> EarlyEnd | None:
         if not self.system.description.check_always:
-            return
+            return None
         limit = AdaptiveLimit()  # a call to a node that has lost power may never return
         with self._watching:
             await self._is_under_load.wait()
@@ -199,10 +202,10 @@ class CheckCommand(ServiceCheck):
                 with limit.attempt(self.params.operation_timeout_s):
                     await self._sample(node)
                 if self.verdict == "invalid":
-                    self.run.enter("`check` has failed")
-                    self.context.end_faults()
-                    return
+                    self.run.progress.enter("`check` has failed")
+                    return "failed-check"
                 await trio.sleep(PAUSE_S)
+        return None
 
     async def _sample(self, number: int) -> None:
         nodes = self.cluster.nodes
@@ -225,12 +228,12 @@ class CheckCommand(ServiceCheck):
     async def after_final_reads(self) -> None:
         self._watching.cancel()
         description = self.system.description
-        if not description.check or self.verdict == "invalid" or self.run.liveness:  # the last has its own doubt
+        if not description.check or self.verdict == "invalid" or self.run.course.liveness:  # the last has its own doubt
             return
 
         patience_s = self.system.patience_s
-        self.run.enter(f"running `check` until it passes, for up to {patience_s:g} s")
-        self.run.display.expect_delay(patience_s)
+        self.run.progress.enter(f"running `check` until it passes, for up to {patience_s:g} s")
+        self.run.progress.expect_delay(patience_s)
         await self._ask_all_nodes(patience_s, is_strict=description.check_always)
         if self._complaint:
             await self._judge_complaint(self._complaint)
@@ -292,6 +295,9 @@ class CheckCommand(ServiceCheck):
             yield self._doubt
         if self.verdict == "invalid":
             yield self._violation()
+        if self.verdict == "valid":
+            yield Covered(str(self._reason))
+            yield from map(NotChecked, self._gaps)
 
     def _violation(self) -> FailedCheck:
         assert self._complaint is not None
@@ -314,16 +320,14 @@ class CheckCommand(ServiceCheck):
             follows_fault=any(fault.start <= passed_ns for fault in recorded_faults(history)),
         )
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if not self.system.description.check:
-            return
-        if self.verdict == "valid":
-            findings.cover(str(self._reason))
-            findings.not_checked += self._gaps
+    def explain(self, findings: Findings) -> Explained:
+        if self.system.description.check:
+            yield SystemKeys(check=self.outcome(findings))
 
+    def outcome(self, findings: Findings) -> CheckOutcome:
         is_excused = self.verdict == "invalid" and not findings.has_anomaly(FAILED_CHECK)
         complaint = self._complaint
-        keys.check = CheckOutcome(
+        return CheckOutcome(
             verdict="unknown" if is_excused else self.verdict,
             reason=self._violation().excused if is_excused else str(self._reason),
             not_checked=self._gaps,
@@ -343,7 +347,7 @@ async def why_not_recovered(check: ServiceCheck, excused: Collection[int] = ()) 
         may_exit = node.restart_policy is not None  # like a periodic job; ``CrashLoops`` has seen it work
         if number not in excused and (node.crashed or (node.state != "up" and not may_exit)):
             return f"{node.label} did not keep running"
-    if check.context.shortfall and check.context.shortfall.was_gaining:
+    if check.run.course.shortfall and check.run.course.shortfall.was_gaining:
         return "updates were still arriving"
 
     sites = {number: site for number, site in check.cluster.sites.items() if number not in excused}

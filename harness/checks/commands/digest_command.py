@@ -10,20 +10,21 @@ A member that may exit, such as one with damaged files, is left out. The command
 """
 
 from collections.abc import Collection
-from contextlib import ExitStack
 from itertools import cycle
 
 import trio
 
 from linearizability.shared_output.formatting import NS_PER_S
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_between, why_not_recovered
 from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
 from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.message import Text, joined
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Covered, Findings, NotChecked
 from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.verdict.result_keys import DigestOutcome, SystemKeys, VerdictName
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, DigestMismatch
@@ -41,8 +42,8 @@ CHANGE_POLL_S = 1.0
 
 
 class DigestCommand(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self.verdict: VerdictName | None = None
         """It is None unless the members were compared after the workload."""
         self._reason: Text = "`digest` did not run after the workload"
@@ -80,14 +81,14 @@ class DigestCommand(ServiceCheck):
 
     # --- the phases ---
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+    async def before_workload(self) -> None:
         if not self.system.description.digest:
             return
         if len(self.cluster.sites) == 1:
             self._leave_out_all("one node has no peer")
             return
 
-        self.run.enter("running `digest` before the workload")
+        self.run.progress.enter("running `digest` before the workload")
         limit_s = min(SET_UP_S, self.system.patience_s)
         comparison = await self.compare(self.cluster.sites, quiet_s=limit_s, patience_s=limit_s)
         sample = comparison.sample
@@ -100,17 +101,17 @@ class DigestCommand(ServiceCheck):
             raise SetUpFailed(self._reason)
         [self._first] = {digest for _, digest in sample.digests}
         self._agreed_ns = self.run.recorder.now_ns()
-        self.context.wait_until_equal = self._wait_until_equal
 
-    async def _wait_until_equal(self) -> bool:
+    async def wait_until_equal(self) -> Collection[int] | None:
+        """Return None if the members do not come to agree, and else those that have thereby shown to have data."""
+        if not self._first:
+            return ()
         patience_s = self.system.patience_s
         comparison = await self.compare(self._members(), quiet_s=patience_s, patience_s=patience_s)
         if comparison.end is not End.EQUAL:
-            return False
+            return None
         calls = comparison.sample.calls
-        if all(map(self._is_new, calls.values())):  # a member without any data would print the first output too
-            self.run.actions.without_copy -= calls.keys()
-        return True
+        return calls.keys() if all(map(self._is_new, calls.values())) else ()  # the first output needs no data
 
     async def during_workload(self) -> None:
         for node in cycle(self.cluster.sites if self._first else ()):
@@ -122,7 +123,9 @@ class DigestCommand(ServiceCheck):
 
     async def after_final_reads(self) -> None:
         self._has_workload_ended = True
-        if not self._first or self.run.liveness or self.context.has_failed_fast:  # either has its own finding
+        if (
+            not self._first or self.run.course.liveness or self.run.course.faults_end == "fail-fast"
+        ):  # either has its own finding
             return
         members = self._members()
         if len(members) < 2:
@@ -132,8 +135,8 @@ class DigestCommand(ServiceCheck):
             self._gaps.append(f"the `digest` of {list_nodes(excused, {})}, which a fault has excused")
 
         patience_s = self.system.patience_s
-        self.run.enter("comparing the members by `digest`")
-        self.run.display.expect_delay(patience_s)
+        self.run.progress.enter("comparing the members by `digest`")
+        self.run.progress.expect_delay(patience_s)
         self._differed_ns = self.run.recorder.now_ns()
         comparison = await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
         self._last = comparison.sample
@@ -173,6 +176,9 @@ class DigestCommand(ServiceCheck):
             yield self._doubt or doubts.DigestUndecided(detail=self._reason)
         elif self.verdict == "invalid":
             yield self._violation()
+        elif self.verdict == "valid":
+            yield Covered(str(self._reason))
+        yield from map(NotChecked, self._gaps)
 
     def _violation(self) -> DigestMismatch:
         assert self._last is not None
@@ -189,16 +195,13 @@ class DigestCommand(ServiceCheck):
             fault_context=f"The members agreed before the workload, and differed after it. {faults.sentence}",
         )
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+    def explain(self, findings: Findings) -> Explained:
         if not self.system.description.digest:
             return
-        findings.not_checked += self._gaps
-        if self.verdict == "valid":
-            findings.cover(str(self._reason))
-
         is_excused = self.verdict == "invalid" and not findings.has_anomaly(DIGEST_MISMATCH)
-        keys.digest = DigestOutcome(
+        outcome = DigestOutcome(
             verdict="unknown" if is_excused else self.verdict,
             reason=self._violation().excused if is_excused else str(self._reason),
             outputs=self._last.outputs if self._last else {},
         )
+        yield SystemKeys(digest=outcome)

@@ -2,16 +2,15 @@
 
 import re
 from collections.abc import Iterable
-from contextlib import ExitStack
 
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.request_copier import NO_RESPONSE, Copy, RequestCopier
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, hints
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.result_keys import SystemKeys
+from telegraft.harness.verdict.findings import Findings, NotChecked
 
 SUSPECTS_NAMED = 4
 
@@ -30,24 +29,24 @@ def suspects(copies: Iterable[Copy], output: Iterable[str]) -> list[Copy]:
 
 
 class DoubledRequests(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        context.need(CheckCommand)  # ``describe`` reads its key
-
-    def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
-        if self.params.doubles_requests:
-            addresses = {node: (site.bind_host, self.system.description.port) for node, site in cluster.sites.items()}
-            recorder = self.run.recorder
-            self.context.copier = RequestCopier(
-                cluster, self.params.topology, addresses, recorder.now_ns, lambda: recorder.operations_completed
+    def __init__(self, run: SystemView, system: System, check: CheckCommand) -> None:
+        super().__init__(run, system)
+        self._check = check
+        self.copier: RequestCopier | None = None
+        if self.params.doubles_requests and self.cluster.nodes:
+            port = self.system.description.port
+            addresses = {node: (site.bind_host, port) for node, site in self.cluster.sites.items()}
+            recorder = run.recorder
+            self.copier = RequestCopier(
+                self.cluster, self.params.topology, addresses, recorder.now_ns, lambda: recorder.operations_completed
             )
 
     async def while_running(self) -> None:
-        if self.context.copier:
-            await self.context.copier.run()
+        if self.copier:
+            await self.copier.run()
 
     def judge(self, history: HistoryCheck) -> Found:
-        copier = self.context.copier
+        copier = self.copier
         started = (self.params.families[entry.family] for entry in self.run.recorder.ledger.entries)
         has_tried = any(family.requires == "load" for family in started)
         if copier and has_tried and not copier.sent:
@@ -55,21 +54,21 @@ class DoubledRequests(ServiceCheck):
         elif copier and has_tried and copier.missed_traffic:
             yield doubts.RequestsNotCopied(traffic=copier.missed_traffic)
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        copier = self.context.copier
+    def explain(self, findings: Findings) -> Explained:
+        copier = self.copier
         if copier is None or not copier.copies:
             return
 
-        findings.not_checked += [f"copies of {traffic}" for traffic in copier.ignored_traffic]
-        check = keys.check
-        if check and check.verdict == "invalid":
+        yield from (NotChecked(f"copies of {traffic}") for traffic in copier.ignored_traffic)
+        check = self._check.outcome(findings)
+        if check.verdict == "invalid":
             earlier = [copy for copy in copier.copies if copy.began_ns <= (check.failed_ns or 0)]
             recent = [copy for copy in earlier if copy.ended_ns >= (check.passed_ns or 0)]
             named = list(dict.fromkeys(map(_describe, suspects(recent, check.stdout))))[:SUSPECTS_NAMED]
             if earlier:  # a worker may finish a request long after its response
-                findings.hints.append(hints.DoublingSuspected(copies=len(recent), requests=named))
+                yield hints.DoublingSuspected(copies=len(recent), requests=named)
         statuses = {name: dict(sorted(route.statuses.items())) for name, route in copier.routes.items()}
-        findings.hints.append(hints.RequestsDoubled(statuses=statuses))
+        yield hints.RequestsDoubled(statuses=statuses)
 
 
 def _describe(copy: Copy) -> str:

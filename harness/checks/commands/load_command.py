@@ -11,15 +11,15 @@ from itertools import count
 
 import trio
 
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
 from telegraft.harness.cluster.network.http_streams import ErrorResponses
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.network.proxy import Direction, tapped
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
 from telegraft.harness.workloads.recorded_calls import Caller, Completion
 from telegraft.harness.workloads.recorder import Value
@@ -68,35 +68,35 @@ class Balancer:
 
 
 class LoadCommand(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self._turns = count()
         self._errors = ErrorResponses()
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+    async def during_workload(self) -> None:
         if self.params.has_load:  # the health check and ``check`` do not use these links
-            for _, link in self.cluster.links.from_clients():
-                until_final_reads.enter_context(tapped(link, Direction.BACKWARD, self._errors.add))
+            with ExitStack() as taps:
+                for _, link in self.cluster.links.from_clients():
+                    taps.enter_context(tapped(link, Direction.BACKWARD, self._errors.add))
+                await trio.sleep_forever()
 
     def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
         if not self.params.has_load:
             return caller
         return Balancer(TrafficWatcher(caller, self.cluster.links, self.cluster.sites), self.cluster, self._turns)
 
-    async def before_clients(self, clients: KeyedWorkload) -> None:
+    async def before_clients(self, clients: KeyedWorkload) -> bool | None:
         if not self.params.has_load:
-            return
+            return None
 
-        self.run.enter("trying `load` alone")
-        recorder = self.run.recorder
+        self.run.progress.enter("trying `load` alone")
         until_s = trio.current_time() + min(FIRST_SUCCESS_S, self.system.patience_s) * self.run.time_scale
         while trio.current_time() < until_s:
             await clients.run_one_client(1)
-            if recorder.operations_succeeded:
-                recorder.begin_counting()
-                return
+            if self.run.recorder.operations_succeeded:
+                return True
             await trio.sleep(RETRY_PAUSE_S)
-        self.context.ends_early = True
+        return False
 
     def judge(self, history: HistoryCheck) -> Found:
         has_run = self.params.has_load and self.run.recorder.counted_successes
@@ -107,7 +107,3 @@ class LoadCommand(ServiceCheck):
         if has_run and self._errors.are_all:
             statuses = {str(status): times for status, times in self._errors.statuses.most_common()}
             yield doubts.OnlyErrorResponses(statuses=statuses)
-
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if self.params.has_load and self.context.ends_early:
-            findings.has_ended_early = True

@@ -12,16 +12,17 @@ from typing import Any
 
 import msgspec
 
-from telegraft.harness.checks.check import Found, ServiceCheck
+from telegraft.harness.checks.check import Explained, Found
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
 from telegraft.harness.cluster.log_timestamps import Growth
 from telegraft.harness.cluster.step_log import FILE, MAX_BYTES, Gap, StepLog
 from telegraft.harness.message import joined
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.service.node_program import number_in_tier, steps_file
-from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.system import Site, System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck, run_checker
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Covered, Findings
 from telegraft.harness.verdict.result_keys import ProtocolOutcome, ShownStep, SystemKeys
 from telegraft.harness.verdict.violations import IMPOSSIBLE_STEP, ImpossibleStep
 from telegraft.impl.runtime.processes.supervisor import TimeLimit
@@ -91,16 +92,14 @@ def identities_of(writers: Sequence[Site]) -> dict[int, list[int | str]]:
 
 
 class Steps(ServiceCheck):
-    _log: StepLog | None = None  # with a ``protocol``
-    _result = StepCheck("unknown", "the check was interrupted")
-
-    def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
-        if self.system.protocol:
-            sites = [site for site in cluster.all_sites.values() if self.system.program_of(site).logs_steps]
-            writers = {site.node: cluster.nodes[site.node] for site in sites}
-            self._log = until_end.enter_context(
-                closing(StepLog(steps_file(sites[0]), writers, self.run.recorder.now_ns))
-            )
+    def __init__(self, run: SystemView, system: System, until_end: ExitStack) -> None:
+        super().__init__(run, system)
+        self._result = StepCheck("unknown", "the check was interrupted")
+        self._log: StepLog | None = None
+        if self.system.protocol and self.cluster.nodes:
+            sites = [site for site in self.cluster.all_sites.values() if self.system.program_of(site).logs_steps]
+            writers = {site.node: self.cluster.nodes[site.node] for site in sites}
+            self._log = until_end.enter_context(closing(StepLog(steps_file(sites[0]), writers, run.recorder.now_ns)))
 
     async def while_running(self) -> None:
         if self._log:
@@ -109,8 +108,8 @@ class Steps(ServiceCheck):
     async def after_stop(self) -> None:
         if self._log and self.system.protocol:
             run = self.run
-            run.enter("checking the steps")
-            deadline_s = max(run.check_deadline_s, run.duration_s)
+            run.progress.enter("checking the steps")
+            deadline_s = max(run.params.check_deadline_s, run.course.duration_s)
             self._result = await check_steps(
                 self.system.protocol, self._log, self.cluster, run.folder.history, deadline_s, run.machine.move_on_after
             )
@@ -122,23 +121,23 @@ class Steps(ServiceCheck):
             yield _violation(check)
         elif check.verdict == "unknown" and self._log:
             yield _undecided(check)
+        elif check.verdict == "valid":
+            yield Covered(check.reason)
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+    def explain(self, findings: Findings) -> Explained:
+        if not self._log:
+            return
         check = self._result
-        if check.verdict == "valid":
-            findings.cover(check.reason)
-        elif check.verdict == "invalid" and not findings.has_anomaly(IMPOSSIBLE_STEP):
-            check = msgspec.structs.replace(check, verdict="unknown", reason=_violation(check).excused)
-
-        if self._log:
-            keys.protocol = ProtocolOutcome(
-                verdict=check.verdict,
-                reason=check.reason,
-                steps=check.steps,
-                line=check.line,
-                last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
-                details=check.detail_lines,
-            )
+        is_excused = check.verdict == "invalid" and not findings.has_anomaly(IMPOSSIBLE_STEP)
+        outcome = ProtocolOutcome(
+            verdict="unknown" if is_excused else check.verdict,
+            reason=_violation(check).excused if is_excused else check.reason,
+            steps=check.steps,
+            line=check.line,
+            last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
+            details=check.detail_lines,
+        )
+        yield SystemKeys(protocol=outcome)
 
 
 def _violation(check: StepCheck) -> ImpossibleStep:

@@ -4,7 +4,7 @@ A read that preceded the last account would have another total than the rest, so
 """
 
 from collections.abc import Mapping
-from contextlib import ExitStack, aclosing
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
@@ -14,15 +14,16 @@ from linearizability.models.bank.balances import Money, parse_balances
 from linearizability.models.bank.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
 from linearizability.values.maps import MAP_TYPES
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import recorded_calls
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.message import Text, as_message, joined, prefixed
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import Site, System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 from telegraft.harness.workloads.bank_workload import BANK_TOTAL, READ
 from telegraft.harness.workloads.recorded_calls import PROGRESS_TIMEOUT_S, SetUpFailed
 
@@ -105,9 +106,9 @@ def page_size_of_bank(history: Path) -> int | None:
     return sizes.pop() if len(sizes) == 1 else None
 
 
-class Bank(Check):
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
-        await wait_for_accounts(self.system, self.cluster.sites, timeout_s)
+class Bank(SystemCheck):
+    async def before_workload(self) -> None:
+        await wait_for_accounts(self.system, self.cluster.sites, self.params.operation_timeout_s * self.run.time_scale)
 
     def judge(self, history: HistoryCheck) -> Found:
         if UNEXPECTED_ACCOUNT in history.violations:

@@ -11,11 +11,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import operations_at
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.network.proxy import Link
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.service.adapter import has_own_client
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.warnings import SentAgainSuspected
 from telegraft.harness.workloads.recorded_calls import Caller, Completion
@@ -26,9 +28,9 @@ NEVER_REPEATS = ("lost-write", "undercount")
 """The anomalies that a repeated update does not cause."""
 
 
-class ClientRetries(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+class ClientRetries(SystemCheck):
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self.suspects: dict[int, Any] = {}
         """The key of each update that outlived its connection, by index."""
         self._down_s: dict[int, float] = {}

@@ -8,9 +8,10 @@ from pathlib import Path
 
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Comment
+from telegraft.harness.verdict.findings import Comment
 
 
 def describe_miscount(history: Path, core: Collection[int]) -> str:
@@ -42,7 +43,7 @@ def _wrong_digit(read: Operation, adds: Sequence[Operation]) -> str:
     return ""
 
 
-class CounterDigits(Check):
+class CounterDigits(SystemCheck):
     def judge(self, history: HistoryCheck) -> Found:
         if history.verdict == "invalid" and (miscount := describe_miscount(self.run.folder.history, history.core)):
             yield Comment(before=f"{miscount}, so ")

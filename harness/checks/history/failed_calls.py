@@ -7,11 +7,12 @@ from typing import Any
 
 import msgspec
 
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.message import Text, joined, prefixed
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Comment
+from telegraft.harness.verdict.findings import Comment
 from telegraft.harness.workloads.adapter_error import describe_method
 from telegraft.harness.workloads.recorder import Value
 from telegraft.harness.workloads.words import Words
@@ -19,16 +20,17 @@ from telegraft.harness.workloads.words import Words
 NODE_LOGS = "the nodes' logs"
 
 
-class FailedCalls(Check):
+class FailedCalls(SystemCheck):
     def judge(self, history: HistoryCheck) -> Found:
         if refusal := self.system._reply_refusal:
             yield doubts.ReplyBeyondLimit(detail=refusal)
         if history.is_unreadable:
             advice = f"Check that {self.words.of('models')} suits the service"
             yield Comment(remark=f"{advice}. The replies come from {describe_method(self.system.ask)}")
-        if kinds := self.run.recorder.never_succeeded:
+        recorder = self.run.recorder
+        if kinds := recorder.never_succeeded:
             logs: Text = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
-            if self.params.has_load and self.run.recorder.uncounted.total():
+            if self.params.has_load and recorder.counted_successes < recorder.operations_succeeded:
                 first = "Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
                 logs = joined(logs, first)
             yield from describe_failures(self.run.folder.history, kinds, self.words, logs)

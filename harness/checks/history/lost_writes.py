@@ -18,16 +18,22 @@ from linearizability.report.headline import faults_at
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import violations
 from linearizability.values import as_value
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.history.late_updates import LateUpdates
 from telegraft.harness.checks.history.missing_jobs import JobArrivals
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.topology import FRONT, short_name
 from telegraft.harness.faults.tier_links import worker_nodes
 from telegraft.harness.params.base import Params
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import (
+    NEVER_LOSSES,
+    UNSETTLED,
+    Comment,
+    Findings,
+)
 from telegraft.harness.verdict.hints import JobsNotArrived, ProcessingStopped
-from telegraft.harness.verdict.merge import NEVER_LOSSES, UNSETTLED, Comment
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.verdict.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, node_name
 from telegraft.harness.workloads.recorder import IMAGE_CRASH
@@ -326,17 +332,18 @@ def _episodes(lost: Iterable[Operation], nodes: Mapping[int, int | None]) -> lis
     return found
 
 
-class Losses(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._late = context.need(LateUpdates)
+class Losses(SystemCheck):
+    def __init__(self, run: SystemView, system: System, late: LateUpdates) -> None:
+        super().__init__(run, system)
+        self._late = late
         self._can_count = self.params.model_name in COLLECTIONS and self.params.partition_by == "key"
 
     def judge(self, history: HistoryCheck) -> Found:
-        if history.anomaly in UNSETTLED and self._late.after_wait and not (self._can_count or self._late.unsettled):
+        is_unsettled = history.verdict == "invalid" and history.anomaly in UNSETTLED
+        if is_unsettled and self._late.after_wait and not (self._can_count or self._late.unsettled):
             yield Comment(after=f",{self._late.after_wait}")
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+    def explain(self, findings: Findings) -> Explained:
         history = findings.history_check
         if history.verdict != "invalid":
             return
@@ -345,18 +352,17 @@ class Losses(Check):
         if self._can_count and not self._late.unsettled:
             counted = lost_writes(self.run.folder.history, self._late.after_wait)
         loss: Loss | None = counted
-        if self.params.has_jobs and self.context.shortfall and not self._late.unsettled:
+        if self.params.has_jobs and self.run.course.shortfall and not self._late.unsettled:
             loss = self._with_fate(counted, findings)
 
-        keys.lost = loss.summary if loss else ""
-        keys.faults_at_loss = loss.faults if loss else []
-        if loss and _comes_first(loss, history):
-            findings.violations.append(loss)
-        elif loss:
-            findings.violations.append(loss.model_copy(update={"is_first": False}))
+        yield SystemKeys(lost=loss.summary if loss else "", faults_at_loss=loss.faults if loss else [])
+        if isinstance(loss, MissingJobs):
+            yield loss.hint
+        if loss:
+            yield loss.model_copy(update={"is_first": _comes_first(loss, history)})
 
     def _with_fate(self, lost: LostWrites | None, findings: Findings) -> Loss | None:
-        """Add a hint on what happened to the missing jobs, and return the description with it."""
+        """Return the description with what happened to the missing jobs."""
         recorded = jsonl.read(self.run.folder.history)
         jobs = JobArrivals(recorded.operations, is_counter=not self._can_count)
         anomaly = LOST_WRITE if self._can_count else "undercount"
@@ -374,14 +380,12 @@ class Losses(Check):
                 tiers=list(dict.fromkeys(map(topology.tier_of, suspects))),
                 logs=logs,
             )
-            findings.hints.append(stopped)
             gone = (lost.summary if lost else "a counter has fallen") if jobs.have_vanished else ""
             return missing(fate=stopped, detail=gone, at_s=stopped.at_s, faults=stopped.faults)
         if jobs.have_vanished or findings.history_check.anomaly == "impossible-sum":  # it may be a repeated add
             return lost
 
         late = JobsNotArrived(patience_s=self.system.patience_s, logs=logs)
-        findings.hints.append(late)
         if lost is None:
             return missing(fate=late)
         return missing(fate=late, detail=lost.summary, since_s=lost.since_s, at_s=lost.at_s, faults=lost.faults)

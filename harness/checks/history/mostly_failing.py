@@ -11,8 +11,10 @@ Correct systems fail some calls by design, so these are no failures:
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history.failed_calls import Errors
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.workloads.recorded_calls import Caller, Completion
@@ -29,9 +31,9 @@ RAISE_LIMIT = "if that is a limit of the service, raise it"
 EXPECTED_REFUSAL = "If the application is right to refuse, let `load` exit with 0"
 
 
-class MostlyFailing(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+class MostlyFailing(SystemCheck):
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self._successes = 0
         self._errors = Errors()
 
@@ -53,13 +55,13 @@ class MostlyFailing(Check):
     @property
     def _is_undisturbed(self) -> bool:
         faults = (entry for entry in self.run.recorder.ledger.entries if entry.family not in self.params.image_faults)
-        return not any(faults) and not self.context.recovery_index  # images are tried only after the workload
+        return not any(faults) and not self.run.course.recovery_index  # images are tried only after the workload
 
     def _is_answer(self, f: str, failure: Value) -> bool:
         if self.params.has_load or failure["method"] != "ask":
             return False
         is_refusal: bool = failure["error"] == "not done"
-        if isinstance(self.context.workload, BuiltInWorkload):
+        if isinstance(self.run.course.workload, BuiltInWorkload):
             return is_refusal and f not in UNCONDITIONAL
         return is_refusal or bool(failure["timed_out"])
 

@@ -18,8 +18,9 @@ import msgspec
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.values import as_value
-from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.history_calls import quoted
+from telegraft.harness.checks.system_check import SystemView, check_here
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.violations import NON_DURABLE_READ
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
@@ -30,16 +31,16 @@ MODELS = ("register", "cas-register", "kv", "set", "counter")
 
 
 def with_non_durable_reads(
-    check: HistoryCheck, history: Path, crashes: Sequence[tuple[int, float]], context: Context
+    check: HistoryCheck, history: Path, crashes: Sequence[tuple[int, float]], run: SystemView, system: System
 ) -> HistoryCheck:
     """Return the check with that anomaly, if it is the only one.
 
     ``crashes`` has for each crash the times between which it happened, by the clock of the history.
     """
-    model = context.params.model
+    model = run.params.model
     if check.verdict != "invalid" or not crashes or model not in MODELS:
         return check
-    if context.system.workload() != WORKLOADS[model]:  # the values of a user's variant may mean something else
+    if system.workload() != WORKLOADS[model]:  # the values of a user's variant may mean something else
         return check
 
     operations = jsonl.read(history).operations
@@ -58,7 +59,7 @@ def with_non_durable_reads(
     with tempfile.NamedTemporaryFile(suffix=".jsonl") as file:
         file.writelines(_without_replies(history, {read.index for read, _ in taken_back}))
         file.flush()
-        if context.check_here(Path(file.name)).verdict != "valid":
+        if check_here(run, Path(file.name)).verdict != "valid":
             return check
 
     read, update = proving[0]

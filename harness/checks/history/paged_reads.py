@@ -5,11 +5,16 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import recorded_calls
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.verdict.findings import (
+    NEVER_LOSSES,
+    Excuse,
+)
 from telegraft.harness.workloads.recorded_calls import Caller, Completion
 from telegraft.harness.workloads.recorder import Value
 
@@ -34,8 +39,8 @@ def page_size_of_sets(history: Path) -> int | None:
 
 
 class PagedReads(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self._is_set = self.params.model in ("set", "eventual-set")
         self._largest = MIN_PAGE_SIZE
         self._largest_reads: set[int] = set()  # by index

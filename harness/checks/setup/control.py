@@ -17,12 +17,15 @@ import msgspec
 import trio
 
 from linearizability.explanation.explanation import MAX_CORE_SIZE
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.history_calls import contradiction_lines
+from telegraft.harness.checks.system_check import SystemCheck, check_here
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.merge import Comment
+from telegraft.harness.verdict.findings import (
+    Comment,
+    Findings,
+)
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -68,41 +71,48 @@ MISSED_ADDS = ("lost-write", "stale-read", "undercount")
 """The anomalies as which an add shows that takes effect after its reply."""
 
 
-class Control(Check):
-    _first_index = 0  # of the control's calls in the history
+class Control(SystemCheck):
+    history: HistoryCheck | None = None
+    """The check of a failed control, which takes the place of that of the whole history."""
+    _client: LoneClient | None = None  # if it has failed
     _failure = ""
-    _violation: HistoryCheck | None = None  # before any doubt has excused it
+    _first_index = 0  # of the control's calls in the history
 
-    async def before_clients(self, clients: KeyedWorkload) -> None:
+    async def before_clients(self, clients: KeyedWorkload) -> bool | None:
         workload = self.system.workload()
         if workload.settle_s or self.params.model_name not in WORKLOADS:
-            return
+            return None
 
-        self.run.enter("making the first updates")
+        self.run.progress.enter("making the first updates")
         await clients.run_first_updates(FIRST_UPDATES_PER_CLIENT * self.params.clients, FIRST_UPDATES_S)
         self._first_index = self.run.recorder.records
         if any(map(_may_still_take_effect, self._records())):
-            return
+            return None
 
-        self.run.enter("trying one client alone")
-        leader = self.run.observer.leader() if self.run.observer else None  # a follower may refuse updates
+        self.run.progress.enter("trying one client alone")
+        leader = self.run.leader()  # a follower may refuse updates
         node = leader if leader in clients.nodes else clients.nodes[0]
         assert node is not None
         rate = min(self.params.clients * self.params.rate_per_client, MAX_CALLS_PER_S)
         client = LoneClient(clients, workload, node, rate)
         await client.run(TEST)
-        if (await trio.to_thread.run_sync(self._check_alone)).verdict != "invalid":
-            self.run.recorder.begin_counting()
-            return
+        history = await trio.to_thread.run_sync(self._check_alone)
+        if history.verdict != "invalid":
+            return True
 
+        self.history = history
+        self._client = client
         self._failure = (
             f"No fault and no concurrency were needed: one client made one call at a time, through node {node}"
         )
-        self.context.ends_early = True
-        await client.run(EVIDENCE)
-        await trio.sleep(SETTLE_S)
-        await client.read_all_keys()
-        self.context.history_check = await trio.to_thread.run_sync(self._check_alone)
+        return False
+
+    async def at_early_end(self) -> None:
+        if self._client:
+            await self._client.run(EVIDENCE)
+            await trio.sleep(SETTLE_S)
+            await self._client.read_all_keys()
+            self.history = await trio.to_thread.run_sync(self._check_alone)
 
     def _records(self) -> Iterator[dict[str, Any]]:
         with self.run.folder.history.open("rb") as lines:
@@ -113,7 +123,7 @@ class Control(Check):
         with tempfile.NamedTemporaryFile(suffix=".jsonl") as history:
             history.writelines(msgspec.json.encode(record) + b"\n" for record in self._without_earlier_outcomes())
             history.flush()
-            return self.context.check_here(Path(history.name))
+            return check_here(self.run, Path(history.name))
 
     def _without_earlier_outcomes(self) -> Iterator[dict[str, Any]]:
         """Yield the history. A process ends with an unknown outcome, so each earlier call gets one of its own."""
@@ -130,7 +140,6 @@ class Control(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         if self._failure and history.verdict == "invalid":
-            self._violation = history
             yield Comment(remark=self._with_causes(history))
 
     def _with_causes(self, history: HistoryCheck) -> str:
@@ -140,18 +149,17 @@ class Control(Check):
             text += f". If an add may take effect after its reply, use the model {eventual}"
         return text
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if self._failure:
-            findings.has_ended_early = True
-            keys.failed_control = self._failure
-        if not (violation := self._violation):
+    def explain(self, findings: Findings) -> Explained:
+        if not (history := self.history):
+            return
+        if findings.history_check.verdict == "invalid":
+            yield SystemKeys(failed_control=self._with_causes(history))
             return
 
-        if findings.history_check.verdict == "invalid":
-            keys.failed_control = self._with_causes(violation)
-        else:  # a doubt names the cause
-            core = violation.core[:MAX_CORE_SIZE]
-            keys.contradiction = contradiction_lines(self.run.folder.history, core, violation.labels)
+        yield SystemKeys(failed_control=self._failure)
+        if history.verdict == "invalid":  # a doubt names the cause
+            core = history.core[:MAX_CORE_SIZE]
+            yield SystemKeys(contradiction=contradiction_lines(self.run.folder.history, core, history.labels))
 
 
 def _may_still_take_effect(record: dict[str, Any]) -> bool:

@@ -4,15 +4,14 @@ A launcher is a command without TCP sockets. Its servers are the processes that 
 signal. So neither the helpers of a server nor a script's ``sleep`` cause a warning.
 """
 
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.warnings import OtherWarning, ServerKilled
 
 
-class GracefulStops(Check):
+class GracefulStops(SystemCheck):
     def judge(self, history: HistoryCheck) -> Found:
-        if self.run.cluster is None:
-            return
         stopped = [node for node in self.cluster.nodes.values() if node.shutdowns]
         for problem in sorted({node.stop_signal.problem for node in stopped} - {""}):
             yield OtherWarning(detail=problem)

@@ -3,26 +3,28 @@
 The test comes last, because an earlier write would create files that count as those of the first start.
 """
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.setup.canary import data_survives
 from telegraft.harness.checks.setup.initial_data import EmptyKeys
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 
 DELETION_TRIALS = 2
 """A system that loses a value now and then must not pass for a health check that deletes it."""
 
 
-class HealthCheck(Check):
+class HealthCheck(SystemCheck):
     _deletes = False
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._keys = context.need(EmptyKeys)
+    def __init__(self, run: SystemView, system: System, keys: EmptyKeys) -> None:
+        super().__init__(run, system)
+        self._keys = keys
 
     async def after_final_reads(self) -> None:
-        if self.run.liveness or not await self._keys.reader.has_lost_first_keys(self.context.first_generation):
+        if self.run.course.liveness or not await self._keys.have_lost_values():
             return
         system = self.system
         sites = self.cluster.sites
@@ -35,5 +37,5 @@ class HealthCheck(Check):
     def judge(self, history: HistoryCheck) -> Found:
         if self._deletes:
             yield doubts.HealthCheckDeletes()
-            if not history.core or max(history.core) >= self.context.recovery_index:
+            if not history.core or max(history.core) >= self.run.course.recovery_index:
                 yield Excuse(doubts.HealthCheckDeletes())

@@ -9,22 +9,23 @@ Refusing such a service instead would hide every real violation until the user h
 import json
 import secrets
 from collections.abc import Mapping
-from contextlib import ExitStack, aclosing
+from contextlib import aclosing
 from functools import partial
 from typing import Any, NamedTuple, cast
 
 import trio
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import quoted
-from telegraft.harness.checks.setup.read_values import WrittenValues
+from telegraft.harness.checks.setup.read_values import classify
 from telegraft.harness.checks.setup.shared_files import DataFiles
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.system import Site, System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 from telegraft.harness.workloads.built_in_workloads import ListAppend, Mix
 from telegraft.harness.workloads.keyed_workload import control_pool, progress_key
 
@@ -138,29 +139,44 @@ def _content(workload: Mix | ListAppend, reply: Any) -> Any:
     return reply
 
 
-class EmptyKeys(Check):
-    _initial = InitialData()
+class EmptyKeys(SystemCheck):
+    def __init__(self, run: SystemView, system: System, files: DataFiles) -> None:
+        super().__init__(run, system)
+        self._files = files
+        self._is_register = self.params.model_name in ("register", "cas-register")
+        self._found = InitialData()
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._files = context.need(DataFiles)
-        self._registers = (
-            context.need(WrittenValues) if self.params.model_name in ("register", "cas-register") else None
-        )
+    @property
+    def first_generation(self) -> int:
+        """That of the keys which the workload is to use."""
+        return self._found.first_generation
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
-        self.reader = KeyReader(self.system, self.cluster.sites, self.params.shape, timeout_s)
+    @property
+    def initial(self) -> str | None:
+        """The value of a new register in JSON, if it has one. With that, the checker finds only other violations."""
+        default = self._found.default
+        return json.dumps(default.value, default=str) if default and self._is_register else None
+
+    def _reader(self) -> KeyReader:
+        timeout_s = self.params.operation_timeout_s * self.run.time_scale
+        return KeyReader(self.system, self.cluster.sites, self.params.shape, timeout_s)
+
+    async def before_workload(self) -> None:
         may_have_data = self._files.other_runs.claim(USUAL_KEYS) or self._files.had_outside_files
-        self._initial = await examine(self.reader, may_have_data=may_have_data)
-        self.context.first_generation = self._initial.first_generation
-        if self._registers and (default := self._initial.default):  # the checker then finds only other violations
-            self.context.check_options["initial"] = json.dumps(default.value, default=str)
+        self._found = await examine(self._reader(), may_have_data=may_have_data)
+
+    async def have_lost_values(self) -> bool:
+        return await self._reader().has_lost_first_keys(self.first_generation)
 
     def judge(self, history: HistoryCheck) -> Found:
-        if old := self._initial.old:
+        if old := self._found.old:
             yield warnings.OldData(key=old.key, value=quoted(old.value), detail=self._files.advice)
-        if default := self._initial.default:
+        if default := self._found.default:
             doubt = doubts.NewKeyHasValue(key=default.key, value=quoted(default.value))
             yield doubt
-            if not self._registers or self._registers.miss_all_writes:
+            if history.verdict == "invalid" and (not self._is_register or self._misses_all_writes()):
                 yield Excuse(doubt)
+
+    def _misses_all_writes(self) -> bool:
+        workload = self.system.workload()
+        return isinstance(workload, Mix) and classify(self.run.folder.history, workload).miss_all_writes

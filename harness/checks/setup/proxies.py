@@ -3,19 +3,20 @@
 from collections.abc import Iterator
 from typing import cast
 
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.message import Text, joined
-from telegraft.harness.run.bypass_detection import udp_socket
-from telegraft.harness.run.shared_proxies import SharedProxies
+from telegraft.harness.systems.clusters.bypass_detection import udp_socket
+from telegraft.harness.systems.clusters.shared_proxies import SharedProxies
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 
 BYPASSES_SHOWN = 6
 
 
-class Proxies(Check):
+class Proxies(SystemCheck):
     def judge(self, history: HistoryCheck) -> Found:
-        return [doubts.ProxiesBypassed(detail=text) for text in self._problems()] if self.run.cluster else ()
+        return [doubts.ProxiesBypassed(detail=text) for text in self._problems()] if self.cluster.nodes else ()
 
     def _bypasses(self, links: SharedProxies) -> list[str]:
         """Name each flow outside the proxies, except those to the ports that the adapter declares as ``uncut``."""
@@ -33,6 +34,7 @@ class Proxies(Check):
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
         named = [] if self.system.own_network else self._bypasses(cast("SharedProxies", links))
         is_one_cluster = self.params.nodes > 1 and not self.params.tiers  # with tiers, each fault checks its own links
+        has_partition = any(fault.family == "partition" for fault in self.run.recorder.ledger.entries)
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield joined(
@@ -42,9 +44,7 @@ class Proxies(Check):
                 advice,
                 "List a port that carries no data in `ports` and in `uncut`",
             )
-        elif (
-            "partition" in self.run.recorder.ledger.outcomes() and is_one_cluster and not links.has_blocked_peer_traffic
-        ):
+        elif has_partition and is_one_cluster and not links.has_blocked_peer_traffic:
             if self.system.own_network:
                 yield joined(
                     "no partition blocked any traffic", "Check that the nodes form a cluster, and share no files"

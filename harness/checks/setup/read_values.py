@@ -10,11 +10,12 @@ from collections import Counter, defaultdict
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import quoted, recorded_calls
+from telegraft.harness.checks.system_check import SystemCheck
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 from telegraft.harness.workloads.built_in_workloads import COUNTER_DIGITS, DigitCounter, Mix
 from telegraft.harness.workloads.workload import FINAL_READ
 
@@ -107,16 +108,13 @@ def _kind(value: Any, key: str, written: dict[str, set[str]]) -> Kind:
     return "wrapped" if any(key in written.get(spelling, ()) for spelling in spellings) else "foreign"
 
 
-class WrittenValues(Check):
-    miss_all_writes = False
-
+class WrittenValues(SystemCheck):
     def judge(self, history: HistoryCheck) -> Found:
         workload = self.system.workload()
         if history.verdict != "invalid" or not isinstance(workload, Mix):
             return
 
         reads = classify(self.run.folder.history, workload)
-        self.miss_all_writes = reads.miss_all_writes
 
         # With a slow worker, the first values arrive only after a fault. Even a mistake cannot show before then.
         from_start = bool(classify(self.run.folder.history, workload, until_fault=True).values)

@@ -1,11 +1,15 @@
 """Checks that the client program or [http] of a TOML file reaches the nodes, and reports what they answered."""
 
-from telegraft.harness.checks.check import Found, ServiceCheck
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import operations_at
+from telegraft.harness.checks.system_check import ServiceCheck
 from telegraft.harness.systems.service.replies import READS
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.verdict.findings import (
+    NEVER_LOSSES,
+    Excuse,
+)
 from telegraft.harness.workloads.workload import FINAL_READ
 
 

@@ -1,15 +1,17 @@
 """Warns of what is suspicious in a TOML file, and of nodes that do not act like one cluster."""
 
-from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.setup.shared_files import DataFiles
+from telegraft.harness.checks.system_check import ServiceCheck, SystemView
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
 
 
 class ServiceCluster(ServiceCheck):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._files = context.need(DataFiles)
+    def __init__(self, run: SystemView, system: System, files: DataFiles) -> None:
+        super().__init__(run, system)
+        self._files = files
 
     def judge(self, history: HistoryCheck) -> Found:
         yield from (warnings.AboutFile(detail=text) for text in self.system.warnings)

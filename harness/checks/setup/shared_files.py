@@ -18,27 +18,32 @@ import stat
 import zlib
 from collections import defaultdict
 from collections.abc import Collection
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import count
 
 import trio
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.nodes.disks import FILES_NAMED, printable
 from telegraft.harness.checks.setup.other_runs import OtherRuns
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.cluster.open_files import open_files, shared_mappings
 from telegraft.harness.cluster.tracer.files.file_tree import Inotify
 from telegraft.harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from telegraft.harness.faults.ledger import Unreached
-from telegraft.harness.run.disk_findings import FILES_NAMED, printable
 from telegraft.harness.systems.service.adapter import scratch_patterns
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
-from telegraft.harness.verdict.result_keys import SystemKeys
+from telegraft.harness.verdict.findings import (
+    NEVER_LOSSES,
+    Excuse,
+    NotChecked,
+    NotReached,
+)
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, IMPOSSIBLE_STEP
 from telegraft.harness.workloads.bank_workload import BANK_TOTAL
 
@@ -94,9 +99,9 @@ class _SharedFile:
         return self.polls_with_read > (self.polls_with_change / 2 if LOG_NAME.search(path) else 0)
 
 
-class DataFiles(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+class DataFiles(SystemCheck):
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self._claimed: set[str] = set()  # the written paths outside the nodes' directories
         self._writers: defaultdict[str, set[int]] = defaultdict(set)
         self._mapped: set[str] = set()
@@ -107,16 +112,20 @@ class DataFiles(Check):
         self._polls_with_read = 0
         self._problem = ""  # why the files could not be watched
 
+        self.other_runs = OtherRuns("")  # none is seen before the workload
         self.had_outside_files = False  # before the workload
         self.outside: dict[str, int] = {}
         """The files outside its directory that a node had open for reading and writing, each with such a node."""
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
-        self.other_runs = until_final_reads.enter_context(closing(OtherRuns(self.params.user_file)))
+    async def before_workload(self) -> None:
+        self.other_runs = OtherRuns(self.params.user_file)
         sites = self.cluster.all_sites.values()
         self.scratch = [pattern for site in sites for pattern in scratch_patterns(self.system, site)]
         await trio.to_thread.run_sync(self.scan)
         self.had_outside_files = bool(self.outside)
+
+    async def before_stop(self) -> None:
+        self.other_runs.close()
 
     def scan(self) -> None:
         """Note the files that the nodes have open now."""
@@ -219,7 +228,7 @@ class DataFiles(Check):
     @property
     def faults_between_nodes(self) -> set[str]:
         """Their families. If a violation has cut the run short, those that it would have had count too."""
-        is_cut_short = self.context.ends_early or self.context.has_failed_fast
+        is_cut_short = self.run.course.has_ended_early or self.run.course.faults_end == "fail-fast"
         faults = self.run.schedule.faults if is_cut_short else self.run.recorder.ledger.entries
         return {fault.family for fault in faults if self.params.families[fault.family].is_between_nodes}
 
@@ -240,15 +249,20 @@ class DataFiles(Check):
         needs_replication = bool(self.faults_between_nodes) and not self.params.tiers
         return bool(self.params.user_file) and not self._is_traced and needs_replication
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if self._may_miss_files:
-            findings.not_checked.append("whether the untraced nodes share a file that they open only briefly")
+    def bypassed(self, reason: str) -> Found:
+        """Yield that the faults between the nodes have not affected the way that the data took."""
+        families = self.faults_between_nodes
+        for fault in self.run.recorder.ledger.entries:
+            if fault.family in families:
+                yield NotReached(fault, Unreached(reason))
 
     def judge(self, history: HistoryCheck) -> Found:
+        if self._may_miss_files:
+            yield NotChecked("whether the untraced nodes share a file that they open only briefly")
         if self._problem and self._shared and self.faults_between_nodes:
             yield doubts.FilesUnwatched(detail=f"inotify failed: {self._problem}")
         assumes_start = self.params.model_name != BANK_TOTAL or "initial" in self.params.check_options
-        if self.had_outside_files and assumes_start and not self.context.first_generation:
+        if self.had_outside_files and assumes_start and not self.run.course.first_generation:
             yield Excuse(doubts.OldDataPossible(detail=self.advice), never=NEVER_FROM_OLD_DATA, from_start=True)
 
         paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
@@ -269,8 +283,7 @@ class DataFiles(Check):
             return
         yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)
         if self.faults_between_nodes:
-            ledger = self.run.recorder.ledger
-            ledger.bypassed(self.faults_between_nodes, Unreached("the nodes write the same data file"))
+            yield from self.bypassed("the nodes write the same data file")
             yield shared
             yield Excuse(shared, only=[IMPOSSIBLE_STEP], from_start=True)
 

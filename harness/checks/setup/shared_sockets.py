@@ -10,12 +10,13 @@ from itertools import permutations
 
 import trio
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Found
+from telegraft.harness.checks.nodes.disks import printable
 from telegraft.harness.checks.setup.shared_files import POLL_S, DataFiles
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.harness.faults.ledger import Unreached
-from telegraft.harness.run.disk_findings import printable
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 
@@ -39,12 +40,12 @@ def find(
     return None
 
 
-class SharedSockets(Check):
+class SharedSockets(SystemCheck):
     _found: doubts.SocketShared | None = None
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._files = context.need(DataFiles)
+    def __init__(self, run: SystemView, system: System, files: DataFiles) -> None:
+        super().__init__(run, system)
+        self._files = files
 
     async def during_workload(self) -> None:
         nodes = self.cluster.nodes
@@ -53,6 +54,6 @@ class SharedSockets(Check):
             await trio.sleep(POLL_S)
 
     def judge(self, history: HistoryCheck) -> Found:
-        if self._found and not self._files.shared and (families := self._files.faults_between_nodes):
-            self.run.recorder.ledger.bypassed(families, Unreached("the nodes are connected through a Unix socket"))
+        if self._found and not self._files.shared and self._files.faults_between_nodes:
+            yield from self._files.bypassed("the nodes are connected through a Unix socket")
             yield self._found

@@ -12,16 +12,20 @@ foreign only if another process is seen to hold it, or if it outlives a kill.
 """
 
 import os
+from collections import defaultdict
 from collections.abc import Collection, Iterable
-from contextlib import ExitStack
 from pathlib import Path
 
-from telegraft.harness.checks.check import Check, Context
+from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.setup.paused_calls import PausedCalls
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.cluster.network.proxy import Address
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.ledger import Entry, Unreached
+from telegraft.harness.systems.system import System
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.findings import NotReached
 from telegraft.harness.workloads.recorded_calls import Caller
 
 ADVICE = "The node's command must run the server itself, and not ask an engine such as Docker or systemd to start it"
@@ -164,13 +168,14 @@ def _not_held(inodes: Iterable[int], pids: Iterable[int]) -> set[int]:
     return left
 
 
-class SignalReach(Check):
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+class SignalReach(SystemCheck):
+    def __init__(self, run: SystemView, system: System) -> None:
+        super().__init__(run, system)
         self._nodes: dict[int, NodeReach] = {}
         self._calls = PausedCalls()
+        self._unreached: defaultdict[Entry, dict[int, Unreached]] = defaultdict(dict)  # by victim
 
-    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+    async def before_workload(self) -> None:
         for number, node in self.cluster.nodes.items():
             self._nodes[number] = NodeReach(
                 node,
@@ -186,8 +191,18 @@ class SignalReach(Check):
     def node_changed(self, node: SupervisedNode) -> None:
         self._calls.node_changed(node.node_id, node.state)
         if node.node_id in self._nodes and (unreached := self._nodes[node.node_id].state_changed()):
-            self.run.recorder.ledger.not_reached(node.node_id, unreached, is_pause=node.state == "paused")
+            for fault in self.run.recorder.ledger.entries:
+                victims = fault.pauses if node.state == "paused" else fault.kills
+                if fault.is_active and node.node_id in victims:
+                    self._unreached[fault][node.node_id] = unreached
 
-    async def after_stop(self) -> None:
-        for node in self._calls.silenced_nodes():
-            self.run.recorder.ledger.pauses_reached(node)
+    def has_reached(self, fault: Entry) -> bool:
+        return fault not in self._unreached
+
+    def judge(self, history: HistoryCheck) -> Found:
+        silenced = self._calls.silenced_nodes()
+        for fault, causes in self._unreached.items():
+            for node, cause in causes.items():
+                has_stopped_service = node in fault.pauses and node in silenced
+                if cause.doubt or not has_stopped_service:
+                    yield NotReached(fault, cause)

@@ -9,22 +9,23 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
-from telegraft.harness.checks.check import Check
-from telegraft.harness.message import Text, as_message, joined
+from telegraft.harness.checks.check import Explained
+from telegraft.harness.checks.system_check import SystemCheck
+from telegraft.harness.message import Text, joined
 from telegraft.harness.params.base import DEFAULT_NODES, SYSTEM_FILES
 from telegraft.harness.params.defaults import RUNS
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, hints
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Findings, Outlined
 from telegraft.harness.verdict.remarks import NO_COMMAND, Hint
 from telegraft.harness.verdict.result_keys import SmokeTest, SystemKeys
 from telegraft.harness.workloads.recorder import Tally
 from telegraft.impl.cli.portable_paths import portable
 
 
-class Smoke(Check):
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+class Smoke(SystemCheck):
+    def explain(self, findings: Findings) -> Explained:
         if not self.params.is_smoke_test or findings.interrupted:
             return
 
@@ -49,16 +50,17 @@ class Smoke(Check):
         elif findings.history_check.verdict == "unknown":
             headline = f"{self.words.name} works, but its replies could not be checked"
 
-        findings.hints += found
-        findings.messages.append(as_message(headline))
-        if self.context.ends_early:  # the control names the possible causes itself
+        yield from found
+        yield Outlined(headline)
+        if self.run.course.has_ended_early:  # the control names the possible causes itself
             found = [hint for hint in found if not isinstance(hint, hints.AdapterSuspected)]
-        keys.adapter = SmokeTest(
+        outcome = SmokeTest(
             works=works,
             headline=str(headline),
             hints=[hint.sentence(NO_COMMAND) for hint in found],
             go_on=next_command(self.params, self.system, self.run.folder.root) if works and headline else "",
         )
+        yield SystemKeys(adapter=outcome)
 
 
 def format_successes(tallies: Mapping[str, Tally]) -> str:

@@ -1,25 +1,25 @@
 """Finds what a run with tiers has not tested: tiers that nothing uses, and kills and links that it has left out."""
 
 from collections.abc import Collection, Iterable, Iterator
-from itertools import product
+from itertools import product, starmap
 
-from telegraft.harness.checks.check import Check, Context, Found
+from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.setup.shared_files import OTHER_RUN, DataFiles
+from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology, list_nodes
 from telegraft.harness.faults import outage
 from telegraft.harness.faults.activity import wait_until
 from telegraft.harness.faults.families.client_link import ENDINGS, ClientLink
 from telegraft.harness.faults.families.kill import Kill
-from telegraft.harness.faults.family import FaultPlan
-from telegraft.harness.faults.ledger import Entry
+from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
 from telegraft.harness.params.base import Params
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, hints, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import FaultNote, Findings, NotReached
 from telegraft.harness.verdict.hints import tier_label
-from telegraft.harness.verdict.result_keys import SystemKeys
 
 
 def unused_tiers(links: Links, topology: Topology, sharing: Iterable[Collection[int]] = ()) -> list[str]:
@@ -57,27 +57,26 @@ def left_out(params: Params, used: Collection[TierLink], tested: Collection[Faul
                 yield f"lost replies from {tier_label(link.callee)} to {tier_label(link.caller)} with {ending}"
 
 
-class Tiers(Check):
+class Tiers(SystemCheck):
     _used_links: Collection[TierLink] = ()
     _outages: Collection[FaultPlan] = ()  # as planned
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self._files = context.need(DataFiles)
-        self._early: dict[Entry, set[int]] = {}  # the workers that a fault hit before they had begun
+    def __init__(self, run: SystemView, system: System, files: DataFiles) -> None:
+        super().__init__(run, system)
+        self._files = files
 
     def unused(self) -> list[str]:
         sharing = [writers - {OTHER_RUN} for writers in self._files.data_files().values()]
         return unused_tiers(self.cluster.links, self.params.topology, sharing)
 
-    async def before_faults(self) -> None:
+    async def before_faults(self, target: Target) -> None:
         self._outages = tuple(filter(outage.is_outage, self.run.schedule.faults))
 
         # The front may be healthy while a tier is still installing itself.
-        if self.params.tiers and self.run.observer:
-            await wait_until(lambda: not self.unused(), self.run.fault_target(self.cluster, self.run.observer))
+        if self.params.tiers:
+            await wait_until(lambda: not self.unused(), target)
 
-    async def after_faults(self) -> None:
+    async def after_faults(self, target: Target) -> None:
         self._used_links = tuple(used_links(self.cluster.links, self.params.topology))  # before the next health check
 
     def judge(self, history: HistoryCheck) -> Found:
@@ -86,7 +85,7 @@ class Tiers(Check):
             return
 
         if self.run.nemesis:
-            self._early = self.run.nemesis.workers.judge()
+            yield from starmap(NotReached, self.run.nemesis.workers.unreached().items())
         if unused := self.unused():
             yield doubts.TiersUnused(tiers=unused)
 
@@ -94,18 +93,24 @@ class Tiers(Check):
         if params.model in ("set", "counter") and calling_nodes(self.cluster.links, topology) & topology.names.keys():
             yield warnings.WorkerSuspected(model=params.model)
 
-    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+    def explain(self, findings: Findings) -> Explained:
         recorder = self.run.recorder
-        for entry, nodes in self._early.items():
-            if not entry.unreached:
+        nemesis = self.run.nemesis
+        if not (self.params.tiers and nemesis and recorder.operations_succeeded):
+            return
+
+        untested = {*findings.unreached, *nemesis.workers.unreached()}  # their notes say so already
+        for entry, nodes in nemesis.workers.hit_too_early().items():
+            if entry not in untested:
                 workers = list_nodes(sorted(nodes), self.params.topology.names)
-                findings.fault_notes.append(f"{entry.description} ({workers} had not begun to work)")
-        if self.params.tiers and self.params.schedule is None and self.run.nemesis and recorder.operations_succeeded:
-            started = self.run.nemesis.started
-            tested = [plan for plan, entry in started.items() if recorder.ledger.outcome(entry) == "tested"]
-            tested = [plan for plan in tested if plan.index not in self.run.nemesis.outages.undrained]
+                yield FaultNote(f"{entry.description} ({workers} had not begun to work)")
+
+        if self.params.schedule is None:
+            outcomes = {plan: recorder.ledger.outcome(one, findings.unreached) for plan, one in nemesis.started.items()}
+            tested = [plan for plan in outcomes if outcomes[plan] == "tested"]
+            tested = [plan for plan in tested if plan.index not in nemesis.outages.undrained]
             if faults := [*left_out(self.params, self._used_links, tested), *self._outages_left_out(tested)]:
-                findings.hints.append(hints.TierFaultsLeftOut(faults=faults))
+                yield hints.TierFaultsLeftOut(faults=faults)
 
     def _outages_left_out(self, tested: Collection[FaultPlan]) -> Iterator[str]:
         called = {node for link in self._used_links for node in self.params.topology.members[link.callee]}

@@ -2,6 +2,7 @@
 
 import signal
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -10,14 +11,14 @@ import trio
 import typer
 from typer.testing import CliRunner
 
-from telegraft.harness import one_run
+from telegraft.harness.chat.clients import ChatUnderTest
+from telegraft.harness.chat.day.clients import DayUnderTest
 from telegraft.harness.chat.day.params import DayParams
-from telegraft.harness.chat.day.run import DayRun
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.cli import demo, execution, register, replay, run
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
-from telegraft.harness.params.base import DEFAULT_FAULTS
+from telegraft.harness.params.base import DEFAULT_FAULTS, KINDS
+from telegraft.harness.run import one_run
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -83,7 +84,8 @@ def test_a_file_of_a_run_that_cannot_be_read_is_named(command: str, file: str, t
 
 
 @pytest.mark.parametrize(
-    ("params", "kind"), [(DayParams(seed=4, duration_scale=0.5), DayRun), (ChatParams(name="mine", seed=4), ChatRun)]
+    ("params", "kind"),
+    [(DayParams(seed=4, duration_scale=0.5), DayUnderTest), (ChatParams(name="mine", seed=4), ChatUnderTest)],
 )
 def test_a_replay_uses_the_run_kind_of_the_folder(
     params: ChatParams, kind: type, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -91,7 +93,7 @@ def test_a_replay_uses_the_run_kind_of_the_folder(
     asked: list[Any] = []
 
     def execute_run(*given: Any, **options: Any) -> int:
-        asked.append(((given[0], given[2]), one_run.run_class(given[0])))
+        asked.append(((given[0], given[2]), resolve_name(KINDS[given[0].kind].system)))
         return 0
 
     monkeypatch.setattr(replay, "execute_run", execute_run)
@@ -139,11 +141,7 @@ def test_a_ci_report_that_cannot_be_written_is_refused_before_the_run(tmp_path: 
 
 
 def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    class Unwritable(ChatRun):
-        def __init__(self, *_: Any) -> None:
-            raise OSError("the disk is full")
-
-    monkeypatch.setattr(execution, "run_class", lambda params: Unwritable)
+    monkeypatch.setattr(one_run, "Run", Mock(side_effect=OSError("the disk is full")))
     params = ChatParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])

@@ -46,7 +46,7 @@ async def test_only_a_node_that_does_not_stay_up_is_given_up(autojump_clock, nur
 
     nursery.start_soon(run)
     await trio.sleep(30)
-    await check_of(CrashLoops, SimpleNamespace(nodes={1: node}, links=links)).after_faults()
+    await check_of(CrashLoops, SimpleNamespace(nodes={1: node}, links=links)).after_faults(None)
     await trio.sleep(30)
     assert node.crashed == loops
 

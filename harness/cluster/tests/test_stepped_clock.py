@@ -20,8 +20,8 @@ from telegraft.harness.cluster.vdso import GO_MARK
 from telegraft.harness.faults.families.clock_step import STEPS_S
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems import System
+from telegraft.harness.systems.clusters.system_cluster import prepare
 
 NEAR_S = 20
 """Far less than the steps below, far more than a question takes."""

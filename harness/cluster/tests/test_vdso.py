@@ -21,7 +21,7 @@ from telegraft.harness.cluster.machines.tests.test_node_root import Node, as_ord
 from telegraft.harness.cluster.tests.test_stepped_clock import Clocks
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.run.system_cluster import prepare
+from telegraft.harness.systems.clusters.system_cluster import prepare
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(platform.machine() != "x86_64", reason="needs x86-64")]
 

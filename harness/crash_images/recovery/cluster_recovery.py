@@ -24,10 +24,10 @@ from typing import Any
 
 import trio
 
-from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_calls import End
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.log_errors import LINES_SEARCHED
 from telegraft.harness.cluster.topology import list_nodes
@@ -41,8 +41,8 @@ from telegraft.harness.crash_images.recovery.start_nodes import (
     not_healthy,
     signature,
 )
-from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 
 FIRST_STALL_S = 5.0
 FIRST_STALL_SHARE = 0.25
@@ -74,13 +74,13 @@ class ClusterRecovery(Recovery):
 
     def __init__(
         self,
-        context: Context,
-        cluster: SystemCluster,
+        run: SystemView,
+        system: System,
         check: CheckCommand | None,
         clients: RecoveryClients | None,
         digest: DigestCommand | None = None,
     ) -> None:
-        super().__init__(context, cluster, cluster.sites, check, clients)
+        super().__init__(run, system, run.cluster.sites, check, clients)
         self._digest = digest
         self.has_skipped_keys = False
         self.late_members: Collection[int] = ()
@@ -169,7 +169,7 @@ class ClusterRecovery(Recovery):
 
         is_known = self._are_known(again)
         if self.is_supervised and not is_known:  # its peers must stay up, since it may wait for a timer of theirs
-            if trio.current_time() < attempt.first_exit_s + attempt.slow_s * self._context.run.time_scale:
+            if trio.current_time() < attempt.first_exit_s + attempt.slow_s * self._run.time_scale:
                 await trio.sleep(RESTART_PAUSE_S)
                 return None
             if not attempt.is_patient:

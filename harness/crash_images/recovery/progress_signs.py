@@ -23,7 +23,7 @@ from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
 from telegraft.harness.cluster.log_reading import read_end, written_bytes
-from telegraft.harness.run.machine_load import CpuTimes, cpu_times_of
+from telegraft.harness.cluster.machine_load import CpuTimes, cpu_times_of
 
 MAX_REMEMBERED = 200_000
 """The most lines, file versions or pieces of traffic that are remembered. Any other counts as new."""

@@ -1,8 +1,8 @@
 """Starts nodes on the files that a crash has left, reads every key, and writes once more.
 
-A failure is blamed on those files by the rules of ``telegraft.harness.run.failed_restarts``: it recurs at another
-start, and not after a kill in an empty directory. A node that runs may only be slow, so it must also call itself
-healthy, and answer with errors for all of ``patience_s``. Timeouts never count, and neither do errors that say to wait.
+A failure is blamed on those files by the rules of ``telegraft.harness.checks.nodes.failed_restarts``: it recurs at
+another start, and not after a kill in an empty directory. A node that runs may only be slow, so it must also call
+itself healthy, and answer with errors for all of ``patience_s``. Neither timeouts nor errors that say to wait count.
 
 ``telegraft.harness.crash_images.recovery.cluster_recovery`` adds the rules for several nodes that depend on each other.
 """
@@ -18,19 +18,19 @@ from typing import Any, Literal, NamedTuple
 import trio
 
 from linearizability.shared_output.formatting import visible
-from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.commands.check_command import CheckCommand, Complaint, evidence_of
 from telegraft.harness.checks.commands.digest_calls import Sample
+from telegraft.harness.checks.nodes.failed_restarts import exit_error, run_control, stop_quietly
+from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.log_errors import LINES_SEARCHED, NUMBER
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery.recovery_clients import RecoveryClients
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.failed_restarts import exit_error, run_control, stop_quietly
-from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
 from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.keyed_workload import CLOSING_OPERATIONS, progress_key
 from telegraft.harness.workloads.recorded_calls import RETRY_PAUSE_S, Caller, RecordedCaller
@@ -129,26 +129,27 @@ class Recovery:
 
     def __init__(
         self,
-        context: Context,
-        cluster: SystemCluster,
+        run: SystemView,
+        system: System,
         numbers: Iterable[int],
         check: CheckCommand | None = None,
         clients: RecoveryClients | None = None,
     ) -> None:
-        assert context.workload is not None
-        self._context = context
+        assert run.course.workload is not None
+        cluster = run.cluster
+        self._run = run
         self._check = check
         self.clients = clients
         """Needed if the node's files are older than the run's clients."""
-        self._system = context.system
+        self._system = system
         self._cluster = cluster
         self._sites = {number: cluster.sites[number] for number in numbers}
-        self._reads = context.workload.reads
-        self._timeout_s = context.params.operation_timeout_s * context.run.time_scale
+        self._reads = run.course.workload.reads
+        self._timeout_s = run.params.operation_timeout_s * run.time_scale
         self._slow_s = 0.0
         self._errors_s = 0.0
         self.is_supervised = any(cluster.nodes[number].restart_policy for number in self._sites)
-        self.workload = CheckedWorkload(context.workload)
+        self.workload = CheckedWorkload(run.course.workload)
         self.nodes: dict[int, SupervisedNode] = {}
         for number, site in self._sites.items():
             self.nodes[number] = cluster.nodes[number].for_recoveries(site.directory.with_suffix(".recovery.txt"))
@@ -194,8 +195,8 @@ class Recovery:
     def _begin_history(self) -> None:
         self.history = io.BytesIO()
         self._recorder = Recorder(self.history, lanes=1)
-        params = self._context.params
-        pool = KeyPool(params.shape, self._context.first_generation)
+        params = self._run.params
+        pool = KeyPool(params.shape, self._run.course.first_generation)
         number = 3 * params.clients - 1  # unused, as in ``KeyedWorkload.control_lane``, so its values are new
         self._client = Client(substream(params.seed, "recovery"), number, pool=pool)
 
@@ -346,7 +347,7 @@ class Recovery:
     @property
     def may_lag(self) -> bool:
         """Whether the model lets a read lack an acknowledged update, so that only the last reads count."""
-        return bool(self.workload.settle_s) or self._context.params.allows_stale_reads
+        return bool(self.workload.settle_s) or self._run.params.allows_stale_reads
 
     async def _read_and_write(self, caller: Caller, keys: Collection[Any]) -> None:
         """Reads alone would miss a stale lock."""
@@ -360,7 +361,7 @@ class Recovery:
                     await self._read(recorded, key, node)
 
         await self._at_each_node(read_all)
-        is_examined = workload.read_request(own_key) or self._context.params.has_load
+        is_examined = workload.read_request(own_key) or self._run.params.has_load
         for node in islice(cycle(self.nodes), 0 if is_examined else CLOSING_OPERATIONS):
             await self._until_done(recorded, "write", partial(workload.generate, self._client), node)
 
@@ -380,7 +381,7 @@ class Recovery:
 
     async def _until_done(self, caller: Caller, verb: Verb, next_request: Callable[[], Request], node: int) -> Any:
         """Repeat an operation until it succeeds, and return its reply. Raises ``_Stuck``."""
-        scale = self._context.run.time_scale
+        scale = self._run.time_scale
         began_s = errors_began_s = trio.current_time()
         errors = 0  # consecutive ones that do not ask to wait
         pause_s = HEALTH_POLL_S
@@ -398,7 +399,7 @@ class Recovery:
             self._require_running(verb)
             error = visible(str(done.value["detail"]))
             now_s = trio.current_time()
-            if is_refusal(done.value) and not self._context.params.has_load:  # a script may trip over its own leftovers
+            if is_refusal(done.value) and not self._run.params.has_load:  # a script may trip over its own leftovers
                 errors += 1
                 if errors >= MIN_ERRORS and now_s - errors_began_s >= self._errors_s * scale:
                     raise _Stuck(Symptom(verb, error, keys=tuple(self.workload.keys_of(request)), node=node))

@@ -19,17 +19,17 @@ from functools import partial
 import trio
 
 from linearizability.shared_output.formatting import visible
-from telegraft.harness.checks.check import Context
+from telegraft.harness.checks.nodes.failed_restarts import describe_failure, run_control, stop_quietly
+from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.recovery.rejoining import Member, Rejoining
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.failed_restarts import describe_failure, run_control, stop_quietly
-from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.violations import REJOIN, FailedRestart
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.keyed_workload import progress_key
@@ -53,27 +53,28 @@ class StuckMembers:
     Until ``aclose``, the cluster has stand-ins for the nodes that were restarted.
     """
 
-    def __init__(self, context: Context, cluster: SystemCluster, suspects: Mapping[int, int]) -> None:
-        assert context.workload is not None
+    def __init__(self, run: SystemView, system: System, suspects: Mapping[int, int]) -> None:
+        assert run.course.workload is not None
+        cluster = run.cluster
         self.found: list[FailedRestart] = []
         """Describes each member that cannot rejoin."""
         self.seen: list[str] = []
         """Says why each other member is no violation."""
-        self._run = context.run
-        self._system = context.system
+        self._run = run
+        self._system = system
         self._cluster = cluster
         self.suspects = suspects
         self._originals = dict(cluster.nodes)
-        self._step_s = CONTROL_SHARE * context.system.patience_s
-        self._reads = context.workload.reads
-        self._workload = CheckedWorkload(context.workload)
+        self._step_s = CONTROL_SHARE * system.patience_s
+        self._reads = run.course.workload.reads
+        self._workload = CheckedWorkload(run.course.workload)
 
-        params = context.params
-        pool = KeyPool(params.shape, context.first_generation)
+        params = run.params
+        pool = KeyPool(params.shape, run.course.first_generation)
         number = 3 * params.clients - 1  # no client of the workload has it, so its values are new
         self._client = Client(substream(params.seed, "rejoining"), number, pool=pool)
         self._key = progress_key(pool)
-        self._timeouts_s = dict.fromkeys(cluster.sites, params.operation_timeout_s * context.run.time_scale)
+        self._timeouts_s = dict.fromkeys(cluster.sites, params.operation_timeout_s * run.time_scale)
         self._answers = dict.fromkeys(cluster.sites, "")  # the last error of each node
         self._serving: list[int] = []
         self._restarted_peers: dict[int, str] = {}  # the result of each one's control
@@ -91,7 +92,7 @@ class StuckMembers:
 
     async def examine(self) -> None:
         labels = " and ".join(self._originals[number].label for number in self.suspects)
-        self._run.enter(f"checking whether a crash keeps {labels} from rejoining")
+        self._run.progress.enter(f"checking whether a crash keeps {labels} from rejoining")
         if isinstance(self._system, DescribedService):
             self._system.replace_clients()  # the crash may have broken a client program for good
         if not await self._peers_serve(self._update):
@@ -116,7 +117,7 @@ class StuckMembers:
         if not stuck:
             return
         if await self._peers_serve(self._update):
-            self._run.enter("checking whether a member can rejoin at all")
+            self._run.progress.enter("checking whether a member can rejoin at all")
             await self._conclude(stuck)
         else:
             self.seen.append(f"In a further test, the peers of {labels} stopped accepting updates")
@@ -133,7 +134,7 @@ class StuckMembers:
 
     async def _conclude(self, stuck: Mapping[int, Rejoining]) -> None:
         answers = dict(self._answers)
-        leader = self._run.observer.leader() if self._run.observer else None
+        leader = self._run.leader()
         peers = sorted(self._serving, key=lambda peer: (self._originals[peer].may_exit, peer == leader))
         for number, result in stuck.items():
             excuse = await self._restart_peers(peers[:1]) or await self._start_empty(number)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from telegraft.harness.cluster.node import HOST, SupervisedNode
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member, Route
 from telegraft.harness.crash_images.reproduction.node_script import SCRIPT, Launch
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import Site, System
 

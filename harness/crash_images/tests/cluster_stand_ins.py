@@ -16,7 +16,7 @@ from telegraft.harness.cluster.tracer.crash_images import REAL_KILL
 from telegraft.harness.cluster.tracer.messages import Place, Takes, TracerSettings, TracerStatus
 from telegraft.harness.crash_images.check import CrashImages
 from telegraft.harness.crash_images.tests.stand_ins import PATIENCE_S, after_workload, take
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
 
@@ -207,5 +207,5 @@ def prepared(folder, cuts, *, real=(GOOD, GOOD, GOOD), duration_s=2, **traits):
     cluster = SystemCluster(nodes, Links({}), sites, sites)
     cluster.has_taken_port = lambda number: False
     check = check_of(CrashImages, cluster, system, nodes=len(real), faults=("crash-images",), duration_s=duration_s)
-    check.context.announce = lambda line: system.announced.append((line, len(system.disks[1].restored)))
+    check.run.progress.alert = lambda line: system.announced.append((line, len(system.disks[1].restored)))
     return after_workload(check, folder)

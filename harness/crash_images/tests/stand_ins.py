@@ -3,7 +3,6 @@
 import json
 import math
 from collections import Counter
-from contextlib import ExitStack
 from copy import copy
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -11,6 +10,7 @@ from types import SimpleNamespace
 import trio
 
 from telegraft.harness.checks.tests.support import check_of
+from telegraft.harness.cluster.machine_load import LoadMonitor
 from telegraft.harness.cluster.tracer.messages import (
     CallSeries,
     Place,
@@ -22,8 +22,7 @@ from telegraft.harness.cluster.tracer.messages import (
     TracerStatus,
 )
 from telegraft.harness.crash_images.check import CrashImages
-from telegraft.harness.run.machine_load import LoadMonitor
-from telegraft.harness.run.phases import NO_LIMITS
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.workloads.workload import Request
 
@@ -223,6 +222,7 @@ def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-image
     original.for_recoveries = store.for_recoveries
     sites = {1: SimpleNamespace(node=1, directory=store.directory)}
     cluster = SimpleNamespace(nodes={1: original}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
+    cluster.traced_disks = {1: original.traced_disk}
     check = check_of(CrashImages, cluster, store, nodes=1, faults=faults, lose_unsynced=has_power)
     return after_workload(check, folder)
 
@@ -230,14 +230,11 @@ def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-image
 def after_workload(check, folder):
     """Give the check's run the calls of ``HISTORY``, and return the check."""
     system = check.system
-    check.context.workload = system.workload()
-    check.context.has_read_everything = True
-    vars(check.run).update(time_scale=system.time_scale, check_deadline_s=60, limits=NO_LIMITS)
+    set_course(check.run, workload=system.workload(), has_read_everything=True, is_complete=True)
+    check.run.time_scale = system.time_scale
     check.run.machine = LoadMonitor(tuple)
-    check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0
-    check.run.schedule = SimpleNamespace(faults=())
 
     f = {"register": "write", "unordered-queue": "enqueue"}.get(system.model, "add")
     with check.run.folder.history.open("w") as file:
@@ -246,6 +243,5 @@ def after_workload(check, folder):
             value = request if kind == "invoke" else {"request": request, "reply": None, "node": 1}
             record = {"index": index, "time": at_ns, "process": 0, "type": kind, "f": f, "value": value}
             print(json.dumps(record), file=file)
-    with ExitStack() as resources:
-        check.before_start(check.run.cluster, resources)
+    check.run.resources.close()
     return check

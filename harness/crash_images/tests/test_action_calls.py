@@ -33,14 +33,11 @@ async def called(workload_s, failing=""):
     for node in cluster.nodes.values():
         node.traced_disk = SimpleNamespace(visit_moment=seen.moments.append)
     here = Target(cluster, lambda: None, call_adapter=call_adapter, resting=nullcontext)
-    run = SimpleNamespace(
-        cluster=cluster, observer=object(), recorder=seen.recorder, actions=here.actions, fault_target=lambda *_: here
-    )
     params = system(faults=("crash-images",), adapter_faults=DECLARED)
-    seen.actions = ActionCalls(SimpleNamespace(run=run, params=params))
+    seen.actions = ActionCalls(SimpleNamespace(cluster=cluster, actions=here.actions, params=params), seen.recorder)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(seen.actions.run)
-        seen.actions.begin()
+        seen.actions.begin(here)
         await trio.sleep(workload_s)
         await seen.actions.finish()
     return seen

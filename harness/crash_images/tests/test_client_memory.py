@@ -80,10 +80,10 @@ def search(tmp_path, monkeypatch):
         check = prepared(tmp_path, takes, **traits)
         client = kind(check.system, answer)
         client.client_start_s = start_s
-        check.system = check.context.system = client
+        check.system = client
         await check.before_clients(None)
         client.latest = 2
-        await check.before_faults()
+        await check.before_faults(None)
         await check.before_stop()
         verdict = "invalid" if check._outcome.findings else "unknown" if check._doubts else "valid"
         return verdict, client, check._outcome

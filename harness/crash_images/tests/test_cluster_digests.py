@@ -11,7 +11,6 @@ from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.crash_images import findings
 from telegraft.harness.crash_images.tests.cluster_stand_ins import GOOD, Cut, Files, prepared
 from telegraft.harness.crash_images.tests.stand_ins import PATIENCE_S
-from telegraft.harness.run.phases import TimeLimits
 
 PLACES = 6
 
@@ -27,7 +26,7 @@ def run(tmp_path, monkeypatch, without_threads):
         cuts = [Cut((GOOD, GOOD, files), f"write {'abcdef'[n]}", at_ns=50 + n) for n, files in enumerate(images)]
         check = prepared(tmp_path, cuts)
         check.params = check.params.model_copy(update={"fail_fast": fail_fast})
-        check.run.limits = TimeLimits(deadline)
+        check._deadline = deadline
         asked = []  # the images, in order
         waited = set()  # those on which node 3 ran for all of the patience
 
@@ -44,9 +43,9 @@ def run(tmp_path, monkeypatch, without_threads):
             call.stdout.add(f"{state} {output}".encode() if output else b"")
 
         check.system.run_digest = run_digest
-        check._digest = DigestCommand(check.context)
+        check._digest = DigestCommand(check.run, check.system)
         check._digest.verdict = "valid"
-        await check.before_faults()
+        await check.before_faults(None)
         await check.before_stop()
         found = check._outcome.findings
         verdict = " ".join(finding.anomaly for finding in found) or ("unknown" if check._doubts else "valid")

@@ -31,7 +31,7 @@ def run(tmp_path, monkeypatch, without_threads):
 
     async def run(*cuts, **traits):
         check = prepared(tmp_path, cuts, **traits)
-        await check.before_faults()
+        await check.before_faults(None)
         await check.before_stop()
         found = check._outcome.findings
         doubts = " ".join(str(doubt.detail) for doubt in check._doubts)
@@ -314,6 +314,6 @@ async def test_outcome_has_the_rare_calls_and_the_longest_absence(tmp_path, with
     for node, state, updates in [(2, "down", 10), (2, "down", 30), (2, "up", 110), (1, "down", 500), (1, "up", 505)]:
         ledger.updates = updates
         check.node_changed(SimpleNamespace(node_id=node, state=state))
-    await check.before_faults()
+    await check.before_faults(None)
     await check.before_stop()
     assert (check._outcome.rare_calls, check._outcome.missed_updates) == (["rename snap"], 100)

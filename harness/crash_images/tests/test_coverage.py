@@ -10,6 +10,7 @@ from telegraft.harness.crash_images import check as crash_images
 from telegraft.harness.crash_images import search, trials
 from telegraft.harness.crash_images.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
 from telegraft.harness.report.tests.records import sentences
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.result_keys import CrashFinding
 
 pytestmark = pytest.mark.usefixtures("without_threads")
@@ -31,7 +32,7 @@ def few_samples(monkeypatch):
 
 async def searched(folder, takes, **traits):
     check = prepared(folder, takes, **traits)
-    await check.before_faults()
+    await check.before_faults(None)
     await check.before_stop()
     return check
 
@@ -42,12 +43,16 @@ def distinct_images():
     return [take(place, **{state: Files(for_s=next(numbers)) for state in STATES}) for place in PLACES]
 
 
+def covered(check):
+    return "; ".join(merged(check, VALID).also_covered)
+
+
 async def test_valid_search_has_started_every_image_that_it_claims(tmp_path, autojump_clock):
     takes = distinct_images()
     check = await searched(tmp_path, takes)
     assert outcome(check, VALID) == "valid"
-    assert "a kill and from 4 states of a power loss at each of 4 places" in merged(check, VALID).also_covered
-    assert "may reach the disk, one was tried" in merged(check, VALID).also_covered
+    assert "a kill and from 4 states of a power loss at each of 4 places" in covered(check)
+    assert "may reach the disk, one was tried" in covered(check)
     assert set(check.system.restored) >= {image for one in takes for image in one.images.values()}
 
 
@@ -73,8 +78,8 @@ async def test_image_that_the_search_skips_is_never_claimed(tmp_path, autojump_c
     check = await searched(tmp_path, [earlier_visit, *distinct_images()])
     if state == "reordered":  # an extra, which the verdict then must not claim
         assert outcome(check, VALID) == "valid"
-        assert "from 3 states" in merged(check, VALID).also_covered
-        assert "one was tried" not in merged(check, VALID).also_covered
+        assert "from 3 states" in covered(check)
+        assert "one was tried" not in covered(check)
     else:
         assert outcome(check, VALID) == UNDECIDED
         assert "1 of 4 places" in sentences(merged(check, VALID).doubts)[0]
@@ -101,8 +106,8 @@ async def test_second_start_that_works_only_when_it_is_repeated_is_a_doubt(tmp_p
 @pytest.mark.parametrize("has_read_everything", [False, True])
 async def test_family_takes_effect_only_with_a_search(tmp_path, autojump_clock, has_read_everything):
     check = prepared(tmp_path, [])
-    check.context.has_read_everything = has_read_everything
-    await check.before_faults()
+    set_course(check.run, has_read_everything=has_read_everything)
+    await check.before_faults(None)
     await check.before_stop()
     [entry] = check.run.recorder.ledger.entries
-    assert entry.took_effect == bool(merged(check, VALID).also_covered) == has_read_everything
+    assert entry.took_effect == bool(covered(check)) == has_read_everything

@@ -33,9 +33,9 @@ async def test_image_is_saved_whole_or_said_to_be_missing(
 
     in_directory = Store.restore
     monkeypatch.setattr(Store, "restore", restore)
-    monkeypatch.setattr(findings, "_launch", lambda take, context: Launch(tmp_path, [["true"]]))
+    monkeypatch.setattr(findings, "_launch", lambda take, trials: Launch(tmp_path, [["true"]]))
     check = prepared(tmp_path, [take(kill=Files(value=1))])
-    await check.before_faults()
+    await check.before_faults(None)
     await check.before_stop()
 
     [finding] = check._outcome.findings

@@ -8,6 +8,7 @@ from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.crash_images.histories import Histories
 from telegraft.harness.crash_images.tests.stand_ins import prepared, take
 from telegraft.harness.params.base import Checker
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.keyed_workload import PROGRESS_KEY
@@ -24,11 +25,15 @@ def call(f, key, *, at_ns=0, value=None, reply=None):
     return "".join(f"{json.dumps(record)}\n" for record in records)
 
 
+def histories_of(check):
+    return Histories(check.run, check.system, CheckedWorkload(check.run.course.workload))
+
+
 def test_read_of_a_key_counts_only_from_its_first_recorded_use(tmp_path):
-    context = prepared(tmp_path, []).context
-    with context.run.folder.history.open("a") as history:
+    check = prepared(tmp_path, [])
+    with check.run.folder.history.open("a") as history:
         history.write(call("write", "probe", at_ns=50, value=3) + call("write", PROGRESS_KEY, at_ns=60, value=4))
-    histories = Histories(context, CheckedWorkload(context.workload))
+    histories = histories_of(check)
     recovery = call("read", "k", reply=2) + call("read", "probe", reply=3) + call("read", PROGRESS_KEY)
 
     def replies_at(at_ns):
@@ -41,22 +46,22 @@ def test_read_of_a_key_counts_only_from_its_first_recorded_use(tmp_path):
 
 
 def test_keys_are_in_the_order_of_their_last_use_before_the_image(tmp_path):
-    context = prepared(tmp_path, []).context
-    with context.run.folder.history.open("a") as history:
+    check = prepared(tmp_path, [])
+    with check.run.folder.history.open("a") as history:
         history.write(call("write", "new", at_ns=50, value=3) + call("write", "k", at_ns=60, value=4))
-    histories = Histories(context, CheckedWorkload(context.workload))
+    histories = histories_of(check)
     assert [histories.keys_at(take(at_ns=at_ns)) for at_ns in (45, 55, 65)] == [["k"], ["k", "new"], ["new", "k"]]
 
 
 @pytest.mark.parametrize("level", ["read-committed", "serializable", "strict-serializable"])
 async def test_an_image_without_its_appends_is_invalid_at_any_level(level, tmp_path):
-    context = prepared(tmp_path, []).context
+    check = prepared(tmp_path, [])
     checker = Checker(model="list-append", partition_by="", options={"level": level})
-    context.params = context.params.model_copy(update={"checker": checker})
-    context.workload = WORKLOADS["list-append"]
+    check.run.params = check.run.params.model_copy(update={"checker": checker})
+    set_course(check.run, workload=WORKLOADS["list-append"])
     append = [["append", "k", 1]]
-    context.run.folder.history.write_text(call("txn", None, at_ns=10, value=append, reply=append))
-    histories = Histories(context, CheckedWorkload(context.workload))
+    check.run.folder.history.write_text(call("txn", None, at_ns=10, value=append, reply=append))
+    histories = histories_of(check)
 
     async def checked(elements):
         read = call("txn", None, value=[["r", "k", None]], reply=[["r", "k", elements]])
@@ -68,10 +73,10 @@ async def test_an_image_without_its_appends_is_invalid_at_any_level(level, tmp_p
 
 @pytest.mark.parametrize(("kept", "count"), [([9], "2 of 2"), ([], "3 of 3")])
 def test_the_write_of_a_recovery_counts_only_if_it_is_lost(kept, count, tmp_path):
-    context = prepared(tmp_path, []).context
-    context.workload = WORKLOADS["set"]
-    context.run.folder.history.write_text(call("add", "k", at_ns=10, value=1) + call("add", "k", at_ns=20, value=2))
-    histories = Histories(context, CheckedWorkload(context.workload))
+    check = prepared(tmp_path, [])
+    set_course(check.run, workload=WORKLOADS["set"])
+    check.run.folder.history.write_text(call("add", "k", at_ns=10, value=1) + call("add", "k", at_ns=20, value=2))
+    histories = histories_of(check)
     recovery = call("read", "k", at_ns=1, reply=[]) + call("add", PROGRESS_KEY, at_ns=2, value=9)
     recovery += call("read", PROGRESS_KEY, at_ns=3, reply=kept)
 

@@ -15,8 +15,8 @@ from telegraft.harness.crash_images import check as crash_images
 from telegraft.harness.crash_images.grouping import anomaly_of
 from telegraft.harness.crash_images.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
 from telegraft.harness.run.options import check_faults
-from telegraft.harness.run.phases import TimeLimits
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.run.tests.conclusion import set_course
+from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import MIN_SUCCEEDED
 
@@ -29,7 +29,7 @@ def search(tmp_path, monkeypatch, without_threads):
 
     async def search(*takes, **traits):
         check = prepared(tmp_path, takes, **traits)
-        await check.before_faults()
+        await check.before_faults(None)
         await check.before_stop()
         found = check._outcome.findings
         doubts = " ".join(str(doubt.detail) for doubt in check._doubts)
@@ -71,7 +71,7 @@ async def test_image_before_the_first_update_needs_no_verdict(search, autojump_c
 
 async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, monkeypatch):
     monkeypatch.setattr(
-        "telegraft.harness.checks.check.check_history", lambda *arguments: HistoryCheck("unknown", "too hard")
+        "telegraft.harness.checks.system_check.check_history", lambda *arguments: HistoryCheck("unknown", "too hard")
     )
     result = await search(take(at_ns=21, kill=LOST))
     assert (result.verdict, result.outcome.checked) == ("unknown", 0)
@@ -192,16 +192,16 @@ async def test_workload_makes_up_for_the_takes_and_must_not_starve(tmp_path, aut
     check = prepared(tmp_path, [])
     check.system.status.taking_s = 7
     check.run.recorder = SimpleNamespace(counted_successes=MIN_SUCCEEDED - missing, ledger=SimpleNamespace(updates=1))
-    await check.after_faults()
+    await check.after_faults(None)
     assert (round(trio.current_time()), len(check._doubts)) == (extension_s, missing)
 
 
 @pytest.mark.usefixtures("search")
 async def test_workload_that_has_failed_fast_is_neither_extended_nor_doubted(tmp_path, autojump_clock):
     check = prepared(tmp_path, [])
-    check.context.has_failed_fast = True
+    set_course(check.run, faults_end="fail-fast")
     check.run.recorder = SimpleNamespace(counted_successes=0, ledger=SimpleNamespace(updates=1))
-    await check.after_faults()
+    await check.after_faults(None)
     assert (round(trio.current_time()), check._doubts) == (0, [])
 
 
@@ -301,13 +301,13 @@ async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, t
 async def test_time_limit_grows_on_a_busy_machine_within_that_of_a_campaign(
     tmp_path, monkeypatch, without_threads, autojump_clock, slowdown, left_s, is_finished
 ):
-    monkeypatch.setattr("telegraft.harness.run.machine_load.slowdown", lambda share: slowdown)
-    monkeypatch.setattr("telegraft.harness.run.machine_load.SAMPLE_S", 5)
+    monkeypatch.setattr("telegraft.harness.cluster.machine_load.slowdown", lambda share: slowdown)
+    monkeypatch.setattr("telegraft.harness.cluster.machine_load.SAMPLE_S", 5)
     monkeypatch.setattr(crash_images, "save_image", lambda *arguments: "")
     slow = [take(str(n), kill=Files(trouble="unhealthy", for_s=PATIENCE_S - 1, loads_s=n / 1000)) for n in range(12)]
     check = prepared(tmp_path, slow)
-    check.run.limits = TimeLimits(time.time() + left_s)
-    await check.before_faults()
+    check._deadline = time.time() + left_s
+    await check.before_faults(None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(check.run.machine.watch)
         await check.before_stop()
@@ -323,8 +323,8 @@ async def test_the_end_of_a_campaign_leaves_no_slow_recovery_undecided(
     slow = (take(f"a{n}", kill=Files(loads_s=PATIENCE_S / 4, for_s=n)) for n in range(3))
     others = (take(f"b{n}", kill=Files(loads_s=2, for_s=n)) for n in range(400))
     check = prepared(tmp_path, [*slow, *others])
-    check.run.limits = TimeLimits(trio.current_time() + 8 * PATIENCE_S)
-    await check.before_faults()
+    check._deadline = trio.current_time() + 8 * PATIENCE_S
+    await check.before_faults(None)
     await check.before_stop()
     assert [doubt.code for doubt in check._doubts] == ["images-left"]
 

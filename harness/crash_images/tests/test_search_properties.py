@@ -116,7 +116,7 @@ def conclude(monkeypatch, without_threads):
 
     async def conclude(check, workload):
         workload.save(check)
-        await check.before_faults()
+        await check.before_faults(None)
         await check.before_stop()
         failures = [failure for bug in check._outcome.findings for failure in bug]
         return failures, [doubt.detail for doubt in check._doubts], check._outcome

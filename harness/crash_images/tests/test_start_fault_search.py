@@ -15,7 +15,7 @@ from telegraft.harness.crash_images.tests.stand_ins import BROKEN, GOOD, PATIENC
 from telegraft.harness.crash_images.tests.test_search import LOST
 from telegraft.harness.crash_images.tests.test_search import search as search
 from telegraft.harness.run.options import check_faults
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.systems.params import SystemParams
 
 OPEN = StartFault("openat log", EMFILE)
 STAT = StartFault("stat log", EIO, is_rare=True)

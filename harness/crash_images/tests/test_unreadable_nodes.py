@@ -1,16 +1,18 @@
 """A node that never serves again is a violation only if a crash explains it, and nothing else does."""
 
+import math
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
-from telegraft.harness.checks.tests.support import check_of, cluster_of, record
+from telegraft.harness.checks.tests.support import VALID, check_of, cluster_of, merged, params_of, record, state_of
 from telegraft.harness.crash_images import unreadable_nodes
 from telegraft.harness.crash_images.recovery.start_nodes import Symptom, is_refusal
 from telegraft.harness.report.tests.records import sentences
-from telegraft.harness.run.phases import WARM_UP_S, Run
+from telegraft.harness.run.fault_phase import WARM_UP_S, FaultPhase
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.workloads.workload import Request
 
 UNREADABLE = Symptom("read its data", "bad index")
@@ -33,10 +35,9 @@ def check_after(steps, folder, recovery):
     node = cluster.nodes[1]
     vars(node).update(crash=AsyncMock(), step_log=None, traced_disk=None, log_tail=lambda lines: "")
     check = check_of(unreadable_nodes.UnreadableNodes, cluster)
-    recovery.workload = check.context.workload = check.system.workload()
-    check.run.liveness = "no progress"
-    check.run.restarts = SimpleNamespace(found=[], notes=[], has_only_crashed=lambda node: True)
-    check.run.excused_from_restarting = lambda cluster: set()
+    recovery.workload = check.system.workload()
+    set_course(check.run, workload=recovery.workload, liveness="no progress", is_complete=True)
+    check._restarts.has_only_crashed = lambda node: True
     record(check, folder)
 
     for step in steps.split():
@@ -71,7 +72,7 @@ async def test_errors_must_begin_with_a_crash_and_last(name, tmp_path, recovery)
     steps, found = HISTORIES[name]
     check = check_after(steps, tmp_path, recovery)
     await check.before_stop()
-    assert sentences(check.run.restarts.found) == found
+    assert sentences(merged(check, VALID).violations) == found
 
 
 @pytest.mark.parametrize(
@@ -100,12 +101,14 @@ async def test_node_that_exited_is_tried_with_requests_and_a_control(excuse, tmp
     check.cluster.nodes[2].state = "down" if excuse == "peer" else "up"
     recovery.attempt.return_value = None if excuse == "serves" else UNREADABLE._replace(is_certain=excuse != "slow")
     recovery.control.return_value = UNREADABLE if excuse == "control" else None
-    await check.before_workload(1, None)
-    await check.run.restarts.try_requests(check.cluster.nodes[1])
-    assert sentences(check.run.restarts.found) == ([] if excuse else FOUND)
+    set_course(check.run, is_complete=False)
+    check._restarts.start_again = AsyncMock(return_value=[check.cluster.nodes[1]])
+    await check.before_stop()
+    assert sentences(merged(check, VALID).violations) == ([] if excuse else FOUND)
 
 
 async def test_campaign_stops_waiting_for_successes_that_never_come(autojump_clock):
-    run = SimpleNamespace(recorder=SimpleNamespace(counted_successes=1), params=SimpleNamespace(needed=int))
+    run = state_of(params_of())
+    run.recorder = SimpleNamespace(counted_successes=1)
     with trio.fail_after(2 * WARM_UP_S):
-        await Run._wait_for_successes(run)
+        await FaultPhase(run, None, [], is_replay=False)._wait_for_successes(math.inf)

@@ -3,12 +3,12 @@
 import io
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import trio
 import trio.testing
 
 from telegraft.harness.chat.cluster import Cluster, Node
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.disk_control import HEALTHY_DISK, DiskControl
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
@@ -17,8 +17,9 @@ from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import Schedule
-from telegraft.harness.run.system_params import SystemParams, params_for
-from telegraft.harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.systems.params import SystemParams, system_fields
+from telegraft.harness.systems.tests.scripted_system import SMALL, params_for
+from telegraft.harness.systems.tests.small_system import SmallStore
 from telegraft.harness.workloads.recorder import Recorder
 
 NOWHERE = ("127.0.0.1", 1)
@@ -92,7 +93,7 @@ def state(here: Target) -> tuple[list[str], set[str]]:
 
 
 def params(**changes):
-    return params_for(ChatParams(seed=1), str(SMALL), "", [], chose_faults=False).model_copy(update=changes)
+    return params_for(SMALL).model_copy(update=changes)
 
 
 async def observed(fault, here, look):
@@ -114,6 +115,19 @@ def cut_pairs(here):
 def system(**changes):
     values = {"seed": 1, "adapter": "store", "model": "kv", "operations": (), "fault_s": (2.5, 4.5)}
     return SystemParams(**values | changes)
+
+
+def with_adapter_faults(methods, declared, named, **changes):
+    """Return the parameters of ``system``, with the faults that an adapter with these methods adds to them."""
+    params = system(**changes)
+    adapter = type("Adapter", (methods, SmallStore), {"faults": tuple(declared)})
+    given = {"seed": 1, "faults": params.faults, "named_faults": params.named_faults}
+    with (
+        patch("telegraft.harness.systems.params.load", return_value=adapter),
+        patch("telegraft.harness.systems.params._fields_of_seed", return_value={}),
+    ):
+        fields = system_fields("store", "", [], given, named)
+    return params.model_copy(update={name: fields[name] for name in ("adapter_faults", "faults", "named_faults")})
 
 
 SCHEDULED = tuple(name for name, family in FAMILIES.items() if family.requires not in ("images", "load"))

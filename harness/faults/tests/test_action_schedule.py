@@ -11,7 +11,7 @@ from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
-from telegraft.harness.faults.tests.support import system
+from telegraft.harness.faults.tests.support import system, with_adapter_faults
 from telegraft.harness.run.options import check_faults
 
 CALLS = ("compact", "backup", "grant")
@@ -27,7 +27,7 @@ class Methods:
 
 
 def with_actions(*named, declared=ACTIONS, **changes):
-    return system(**changes).with_adapter_faults(Methods, declared, named or ["all"])
+    return with_adapter_faults(Methods, declared, named or ["all"], **changes)
 
 
 def drawn(*named, **changes):
@@ -88,7 +88,7 @@ def test_a_kill_follows_the_calls_if_the_run_allows_it(changes, kills):
 
 @pytest.mark.parametrize("named", ["none", "compact"])
 def test_crash_images_have_all_calls_and_keep_their_episodes(named):
-    params = system(faults=("crash-images",)).with_adapter_faults(Methods, ACTIONS, {named} - {"none"})
+    params = with_adapter_faults(Methods, ACTIONS, {named} - {"none"}, faults=("crash-images",))
     check_faults(params, "--faults")
     assert (params.faults, params.actions) == (("crash-images",), CALLS)
     assert draw_schedule(params) == draw_schedule(system(faults=("crash-images",)))

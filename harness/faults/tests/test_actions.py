@@ -9,6 +9,8 @@ import pytest
 import trio
 
 from telegraft.harness.checks.commands.actions import Actions
+from telegraft.harness.checks.nodes.failed_restarts import Restarts, with_stop
+from telegraft.harness.checks.run_view import Course
 from telegraft.harness.faults.action_log import ActionLog, Removal
 from telegraft.harness.faults.action_schedule import CLOSING
 from telegraft.harness.faults.families.action import ALONE, AT_ONCE, UNDISTURBED
@@ -17,11 +19,9 @@ from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, system, target
-from telegraft.harness.run.failed_restarts import with_stop
-from telegraft.harness.run.phases import Run
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Findings
 from telegraft.harness.verdict.merge import merge
 from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.harness.workloads.recorder import Recorder, Tally
@@ -102,8 +102,8 @@ class World:
 
     @property
     def excused(self):
-        run = SimpleNamespace(params=PARAMS, recorder=self.recorder, actions=self.log)
-        return Run.excused_from_restarting(run, self.cluster)
+        run = SimpleNamespace(params=PARAMS, recorder=self.recorder, actions=self.log, cluster=self.cluster)
+        return Restarts(run).excused
 
 
 @pytest.fixture
@@ -198,7 +198,8 @@ async def test_the_end_of_the_faults_does_not_leave_a_member_half_replaced(world
 async def test_a_failed_restart_names_what_took_its_member_down_last(later, cause, world, autojump_clock):
     nemesis = await world.run(plan("upgrade", ALONE), *later)
     failure = FailedRestart(node=2, name="node 2", cannot="restart", lost="", error="unknown format")
-    assert with_stop(failure, nemesis.started, PARAMS.families).claim == f"node 2 cannot restart after {cause}"
+    run = SimpleNamespace(nemesis=nemesis, params=PARAMS)
+    assert with_stop(failure, run).claim == f"node 2 cannot restart after {cause}"
 
 
 @pytest.mark.parametrize(("answers", "wipes"), [([False], 0), ([True, False], 1), ([True] * 4, 2)])
@@ -247,8 +248,8 @@ async def test_a_call_goes_to_another_member_if_its_own_is_down(world, autojump_
 
 async def judged(log, history, nodes=3):
     params = system(adapter_faults=DECLARED, nodes=nodes).model_copy(update={"faults": ("wipe",)})
-    check = Actions(SimpleNamespace(run=SimpleNamespace(actions=log), system=None, params=params, checks={}))
-    await check.before_faults()
+    check = Actions(SimpleNamespace(actions=log, params=params, cluster=None), None, None, None)
+    await check.before_faults(None)
     return merge(Findings(history, {}, {}, 0), list(check.judge(history)))
 
 
@@ -276,9 +277,9 @@ async def test_a_run_without_time_for_retries_repeats_a_failed_call_once(
     world.failures["compact"] = failures
     await world.run(plan("compact", "one"))
     cluster = SimpleNamespace(sites=world.cluster.nodes)
-    run = SimpleNamespace(actions=world.log, has_run_out_of_time=is_late, observer=True, cluster=cluster)
-    run.fault_target = lambda cluster, observer: world.target
-    await Actions(SimpleNamespace(run=run, system=None, params=PARAMS)).after_faults()
+    course = Course(faults_end="time-limit" if is_late else None)
+    run = SimpleNamespace(actions=world.log, course=course, cluster=cluster, params=PARAMS)
+    await Actions(run, None, None, None).after_faults(world.target)
     assert world.log.successes["compact"] == successes
 
 

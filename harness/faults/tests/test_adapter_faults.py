@@ -3,7 +3,6 @@
 import io
 import itertools
 import json
-import sys
 from contextlib import nullcontext
 from types import SimpleNamespace
 
@@ -16,10 +15,10 @@ from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
-from telegraft.harness.faults.tests.support import plan, system, target
-from telegraft.harness.run.phases import Run
+from telegraft.harness.faults.tests.support import plan, target, with_adapter_faults
+from telegraft.harness.run.adapter import clients
+from telegraft.harness.run.adapter.waits import Waits
 from telegraft.harness.saved_runs.run_folder import load_params
-from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests.table_system import VALID
 from telegraft.harness.workloads.recorder import Recorder
 
@@ -32,7 +31,7 @@ class Methods:
 
 
 def declaring(*named, declared=(MEMBER, COMPACT), **changes):
-    return system(**changes).with_adapter_faults(Methods, declared, named)
+    return with_adapter_faults(Methods, declared, named, **changes)
 
 
 def test_all_selects_the_default_faults_and_requires_only_named_ones():
@@ -133,11 +132,12 @@ async def test_polling_outlasts_only_an_expected_exit_of_the_node(may_exit, atte
         calls.append(site)
         return len(calls) == 3
 
-    run = SimpleNamespace(system=SimpleNamespace(patience_s=60, compact=compact), machine=trio)
-    run.ending_after_signal = trio.CancelScope
     cluster = SimpleNamespace(sites={1: "site"}, nodes={1: SimpleNamespace(crashed="exited", may_exit=may_exit)})
+    run = SimpleNamespace(
+        cluster=cluster, machine=trio, supervisor=SimpleNamespace(ending_after_signal=trio.CancelScope)
+    )
     with nullcontext() if may_exit else pytest.raises(FaultMissed, match="returned False"):
-        await SystemRun._call_fault_method(run, cluster, "compact", 1, True)
+        await Waits(run, SimpleNamespace(patience_s=60, compact=compact)).call_fault_method("compact", 1, True)
     assert len(calls) == attempts
 
 
@@ -171,7 +171,7 @@ def test_faults_of_an_adapter_reach_the_verdict_and_the_report(tmp_path, monkeyp
     async def check_in_subprocess(*_, **__):
         return VALID
 
-    monkeypatch.setattr(sys.modules[Run.__module__], "check_in_subprocess", check_in_subprocess)
+    monkeypatch.setattr(clients, "check_in_subprocess", check_in_subprocess)
     (tmp_path / "adapter.py").write_text(ADAPTER)
     arguments = ["run", "--system", str(tmp_path / "adapter.py"), "--faults", "flush,jam,idle", "--duration", "2"]
     arguments += ["--fault-duration", "0.1..0.2", "--nodes", "1", "--json", "--out", str(tmp_path)]

@@ -18,7 +18,8 @@ from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.faults.tests.test_tiers import running, tiered
 from telegraft.harness.faults.worker_readiness import CYCLE_S
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings, decide, sanity_rows
+from telegraft.harness.verdict.decide import decide, sanity_rows
+from telegraft.harness.verdict.findings import Findings
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.tests.test_job_flow import Queue
 from telegraft.harness.workloads.workload import Request
@@ -86,8 +87,8 @@ class Application:
             nursery.start_soon(self.serve)
             await self.nemesis.run(deadline_s)
             nursery.cancel_scope.cancel()
-        self.nemesis.workers.judge()
-        return [self.recorder.ledger.outcome(entry) for entry in self.recorder.ledger.entries]
+        unreached = self.nemesis.workers.unreached()
+        return [self.recorder.ledger.outcome(entry, unreached) for entry in self.recorder.ledger.entries]
 
 
 @pytest.mark.parametrize(
@@ -230,7 +231,7 @@ async def test_idle_worker_is_awaited_once_and_its_faults_neither_count_nor_spoi
     assert await application.run(map(drawn, faults)) == ["untested", "untested", "tested"]
     assert application.starts[-1][0] < 30
 
-    unreached = application.recorder.ledger.unreached()
+    unreached = application.nemesis.workers.unreached()
     findings = Findings(HistoryCheck("valid", ""), {}, {"kill": 2}, 0, unreached=unreached, faults_required=("kill",))
     assert decide(findings, []) == ("valid", "requested faults tested nothing: kill (worker2 had not begun to work)")
 

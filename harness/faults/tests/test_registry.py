@@ -1,7 +1,6 @@
 """A fault family is one class and one entry in the registry."""
 
 import json
-import sys
 
 import pytest
 from typer.testing import CliRunner
@@ -13,7 +12,7 @@ from telegraft.harness.faults.family import NodeFamily, Track
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED
-from telegraft.harness.run.phases import Run
+from telegraft.harness.run.adapter import clients
 from telegraft.harness.saved_runs.run_folder import load_params
 from telegraft.harness.systems.tests.table_system import VALID
 
@@ -46,7 +45,7 @@ def test_a_new_family_is_accepted_scheduled_injected_and_reported(tmp_path, monk
     async def check_in_subprocess(*_):
         return VALID
 
-    monkeypatch.setattr(sys.modules[Run.__module__], "check_in_subprocess", check_in_subprocess)
+    monkeypatch.setattr(clients, "check_in_subprocess", check_in_subprocess)
     (tmp_path / "adapter.py").write_text(ADAPTER)
     arguments = ["run", "--system", str(tmp_path / "adapter.py"), "--faults", "hiccup", "--duration", "2"]
     arguments += ["--nodes", "1", "--json", "--out", str(tmp_path)]

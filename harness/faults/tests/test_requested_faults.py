@@ -13,7 +13,6 @@ from typer.testing import CliRunner
 from telegraft.dev.sizes import sized
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
@@ -25,8 +24,10 @@ from telegraft.harness.faults.tests.support import plan, target
 from telegraft.harness.params.base import DEFAULT_FAULTS
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.system_params import SYSTEM_FAULTS
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.supervisor import Supervisor
 from telegraft.harness.saved_runs.run_folder import create, load_params, load_schedule
+from telegraft.harness.systems.params import SYSTEM_FAULTS
 from telegraft.harness.systems.tests.scripted_system import SMALL
 from telegraft.harness.verdict.decide import decide
 from telegraft.harness.verdict.tests.sample_findings import findings
@@ -78,15 +79,20 @@ def succeed(recorder, f):
     recorder.complete(0, "ok", {})
 
 
+def run_with(params, schedule, recorder, out, **options):
+    folder = create(out, params, schedule)
+    return Run(params, schedule, folder, recorder, Display(), Supervisor(folder), **options)
+
+
 async def verdict_after(params, plans, tmp_path, down=()):
     """The verdict of an otherwise good run in which the nemesis has executed these plans."""
     schedule, recorder, here = Schedule(1, 4, plans), Recorder(io.BytesIO(), lanes=1), target(params.nodes)
     for node in down:
         here.cluster.nodes[node].state = "down"
-    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
-    run.nemesis = Nemesis(schedule, here, recorder)
+    run = run_with(params, schedule, recorder, tmp_path)
+    run.state.nemesis = Nemesis(schedule, here, recorder)
     succeed(recorder, "send")
-    await run.nemesis.run()
+    await run.state.nemesis.run()
     succeed(recorder, "read")
     found = run.findings(findings().history_check)
     good = findings(faults=found.faults, fault_outcomes=found.fault_outcomes, faults_required=found.faults_required)
@@ -154,10 +160,9 @@ async def test_power_loss_before_any_success_proves_nothing(reply_s, verdict, tm
     starts = (("kill", 1000), ("kill", 5000), ("pause", 10_000))
     plans = tuple(plan(family, "one", index=at_ms, start_ms=at_ms) for family, at_ms in starts)
     schedule, recorder = Schedule(1, 15, plans), Recorder(io.BytesIO(), lanes=1)
-    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
-    run.nemesis = Nemesis(schedule, target(), recorder)
+    run_with(params, schedule, recorder, tmp_path)  # which tells the recorder what the chat's calls do
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run.nemesis.run)
+        nursery.start_soon(Nemesis(schedule, target(), recorder).run)
         await trio.sleep(reply_s)
         succeed(recorder, "send")
     succeed(recorder, "read")
@@ -173,10 +178,10 @@ async def with_missed_pauses(misses, tmp_path, replayed=None, **changes):
     schedule = replayed or Schedule(1, 10, (plan("kill", "one"), plan("pause", "one", index=1, start_ms=5000)))
     recorder = Recorder(io.BytesIO(), lanes=1)
     here = target(params.nodes)
-    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
-    run.time_scale = 1
-    run.is_replay = replayed is not None
-    run.fault_target = lambda cluster, observer: here
+    run = run_with(params, schedule, recorder, tmp_path, is_replay=replayed is not None)
+    run.state.time_scale = 1
+    run.use(here.cluster)
+    run.clients.fault_target = lambda: here
     remaining = iter(range(misses))
 
     def can_affect(nemesis, family, fault):
@@ -186,7 +191,7 @@ async def with_missed_pauses(misses, tmp_path, replayed=None, **changes):
         succeed(recorder, "send")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Nemesis, "_can_affect", can_affect)
-        await run.inject_faults(here.cluster, None)
+        await run.faults.execute()
     succeed(recorder, "read")
     found = run.findings(findings().history_check)
     return decide(found, [])[0], found.fault_outcomes["pause"]["missed"], found.fault_outcomes["pause"]["tested"]

@@ -1,17 +1,19 @@
 """A fault counts only if it took effect, acknowledged updates were at stake, and they were read afterwards."""
 
 import io
-from types import SimpleNamespace
 
 import pytest
 import trio
 
 from telegraft.harness.checks.setup.control import FIRST_UPDATES_S
+from telegraft.harness.checks.setup.proxies import Proxies
 from telegraft.harness.faults.ledger import FaultLedger
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, target
-from telegraft.harness.one_run import run_clients
 from telegraft.harness.report.tests.records import verdict_record
-from telegraft.harness.run.phases import WARM_UP_S
+from telegraft.harness.run.fault_phase import WARM_UP_S
+from telegraft.harness.run.tests.conclusion import check_in
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
@@ -99,8 +101,9 @@ def test_a_fault_is_tested_only_if_a_read_could_have_missed_an_update(model, eve
         (["add"], ["read", "overwrite"], True),
     ],
 )
-def test_a_family_needs_no_retry_while_a_final_read_can_still_test_it(before, after, expected):
-    ledger = FaultLedger()
+async def test_a_family_needs_no_retry_while_a_final_read_can_still_test_it(before, after, expected):
+    recorder = Recorder(io.BytesIO(), lanes=1)
+    ledger = recorder.ledger
     for kind in before:
         ledger.acknowledge([(kind, "x")], ledger.tick())
     entry = ledger.start("pause", "a pause")
@@ -108,7 +111,8 @@ def test_a_family_needs_no_retry_while_a_final_read_can_still_test_it(before, af
     ledger.healed(entry)
     for kind in after:
         ledger.acknowledge([(kind, "x")], ledger.tick())
-    assert (ledger.may_test("pause"), ledger.may_test("kill")) == (expected, False)
+    nemesis = Nemesis(Schedule(1, 4, ()), target(), recorder)
+    assert (nemesis._may_have_tested("pause"), nemesis._may_have_tested("kill")) == (expected, False)
 
 
 def test_a_fault_counts_as_missed_until_it_is_known_to_have_taken_effect():
@@ -165,13 +169,13 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     schedule = (plan("kill", "one", aim="anyone", order=(1,), start_ms=0, duration_ms=down_ms),)
     shape = {"nodes": 1, "duration_s": 2, "operations": system.workload().operations}
     run = system_run(system, tmp_path, io.BytesIO(), faults=("kill",), schedule=schedule, **shape)
-    run.time_scale = 1
-    run.observer = SimpleNamespace(record_down=lambda node_id: None, leader=lambda: 1, leader_changes=0, split_terms=[])
-    run.cluster = cluster
-    await run_clients(run, cluster, run.params)
-    run.cluster = None  # its links have carried nothing
-    record = verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
-    return record | {"in_control": run.recorder.uncounted.total()}
+    run.state.time_scale = 1
+    run.use(cluster)
+    run.state.observer.leader = lambda: 1
+    await run.use_clients()
+    check_in(run, Proxies).judge = lambda history: ()  # its links have carried nothing
+    record = verdict_record(run.state.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
+    return record | {"in_control": run.state.recorder.uncounted.total()}
 
 
 class WithoutFinalReads(Workload):

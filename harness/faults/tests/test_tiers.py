@@ -16,7 +16,7 @@ from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, plan, state, system, target
 from telegraft.harness.faults.tier_links import link_of, used_links, with_link
-from telegraft.harness.run.system_params import TIER_FAULTS
+from telegraft.harness.systems.params import TIER_FAULTS
 from telegraft.harness.workloads.recorder import Recorder
 
 TIERS = {"db": 3, "cache": 1, "worker": 2}

@@ -6,13 +6,14 @@ import pickle
 import pytest
 from rich.console import Console
 
+from telegraft.harness.checks.nodes.failed_restarts import Restarts
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import Failure
 from telegraft.harness.message import as_message, joined, prefixed, suffixed, with_log
 from telegraft.harness.report.summary import details_text, headline_text, show
-from telegraft.harness.run.tests.conclusion import concluded, idle_run
+from telegraft.harness.run.tests.conclusion import check_in, concluded, fail_with, idle_run, set_course
+from telegraft.harness.run.tests.test_one_run import PARAMS, inject_pause
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
-from telegraft.harness.tests.test_one_run import PARAMS, BareRun, inject_pause
 from telegraft.harness.verdict import doubts, hints
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.remarks import HARNESS_RUN, KINDS, Doubt, Problem
@@ -25,7 +26,7 @@ USUAL = HistoryCheck("valid", "Nothing. Wrong", is_usual=True)
 
 @pytest.fixture
 def run(tmp_path):
-    run = idle_run(BareRun, PARAMS, tmp_path, PARAMS.kinds)
+    run = idle_run(PARAMS, tmp_path, PARAMS.kinds)
     inject_pause(run)
     return run
 
@@ -58,12 +59,16 @@ def test_every_doubt_derives_its_sentence_from_its_parts():
 @pytest.mark.parametrize(
     "happen",
     [
-        lambda run: run.add_doubt(Problem(detail=ROW)),
-        lambda run: run._note_failure(NodeFailed(ROW)),
-        lambda run: run.add_doubt(doubts.CheckUndecided(detail=joined(f"it printed {ROW}", "Correct it"))),
-        lambda run: run.add_doubt(doubts.NewKeyHasValue(key="k", value=ROW)),
-        lambda run: run.add_doubt(doubts.NeverSucceeded(operation="add", calls=1, times=1, error="500", detail=ROW)),
-        lambda run: setattr(run, "liveness", ROW),
+        lambda run: run.state.supervisor.doubts.append(Problem(detail=ROW)),
+        lambda run: fail_with(run, NodeFailed(ROW)),
+        lambda run: run.state.supervisor.doubts.append(
+            doubts.CheckUndecided(detail=joined(f"it printed {ROW}", "Correct it"))
+        ),
+        lambda run: run.state.supervisor.doubts.append(doubts.NewKeyHasValue(key="k", value=ROW)),
+        lambda run: run.state.supervisor.doubts.append(
+            doubts.NeverSucceeded(operation="add", calls=1, times=1, error="500", detail=ROW)
+        ),
+        lambda run: set_course(run.state, liveness=ROW),
     ],
 )
 def test_the_headline_has_all_of_a_users_text(run, happen):
@@ -74,7 +79,7 @@ def test_the_headline_has_all_of_a_users_text(run, happen):
 def test_advice_follows_the_headline_however_it_is_worded(run, monkeypatch):
     monkeypatch.setattr(doubts.KeyIgnored, "template", "keys are mixed up. Badly")
     monkeypatch.setattr(doubts.KeyIgnored, "remedy", "`key` helps")
-    run.add_doubt(doubts.KeyIgnored())
+    run.state.supervisor.doubts.append(doubts.KeyIgnored())
     assert stored(run).headline == ["UNKNOWN  The run is inconclusive: keys are mixed up. Badly.", "`key` helps"]
 
 
@@ -86,7 +91,7 @@ def test_an_undecided_history_has_its_cause_in_the_headline(run):
 def test_a_log_follows_the_headline_and_its_crash_is_not_listed_again(run, monkeypatch):
     monkeypatch.setattr(doubts.AllNodesExited, "template", "no node is left. Cause: {detail}")
     run._note_crash(Failure(2, CRASH))
-    run.add_doubt(doubts.AllNodesExited(detail=CRASH))
+    run.state.supervisor.doubts.append(doubts.AllNodesExited(detail=CRASH))
     lines = screen(stored(run))
     assert lines[0].endswith("Cause: node 2 is gone. Exit status 9.")
     assert lines[1:4] == ["Here; is its log:", "  one", "  two"]
@@ -95,26 +100,26 @@ def test_a_log_follows_the_headline_and_its_crash_is_not_listed_again(run, monke
 
 @pytest.mark.parametrize("check", [USUAL, HistoryCheck("invalid", "a read is stale")])
 def test_a_list_shows_a_crash_without_its_log(run, check):
-    run.interrupted = True
+    run.state.supervisor.is_interrupted = True
     run._note_crash(Failure(2, CRASH))
     (line,) = [line for line in screen(stored(run, check)) if "node 2" in line]
     assert line.endswith(" node 2 is gone. Exit status 9")
 
 
 def test_a_fault_note_is_shown_without_its_log(run):
-    run.interrupted = True
-    run.restarts.notes.append(suffixed(prefixed("kill (", CRASH), ")"))
+    run.state.supervisor.is_interrupted = True
+    check_in(run, Restarts)._notes.append(suffixed(prefixed("kill (", CRASH), ")"))
     (line,) = [line for line in screen(stored(run)) if "node 2" in line]
     assert line.endswith("kill (node 2 is gone. Exit status 9")
 
 
 def test_a_doubt_is_listed_although_the_reason_ends_with_its_words(run):
-    run.doubts += [Problem(detail="the audit failed"), Problem(detail="failed")]
+    run.state.supervisor.doubts += [Problem(detail="the audit failed"), Problem(detail="failed")]
     assert "  - failed" in screen(stored(run))
 
 
 def test_a_reason_that_begins_like_a_warning_stays_below_the_headline(run):
-    run.doubts += [Problem(detail="the audit printed:\nwarning: no rows"), Problem(detail="another")]
+    run.state.supervisor.doubts += [Problem(detail="the audit printed:\nwarning: no rows"), Problem(detail="another")]
     assert screen(stored(run))[1:3] == ["Warning: no rows.", "Other doubts:"]
 
 
@@ -129,7 +134,7 @@ def test_a_reason_that_was_replaced_in_a_saved_run_is_shown(run):
     assert screen(valid)[1].endswith(f"{ROW[1:]}.")
     assert headline_text(valid, HARNESS_RUN).count(ROW[1:]) == 1
 
-    run.add_doubt(Problem(detail="no table"))
+    run.state.supervisor.doubts.append(Problem(detail="no table"))
     lines = screen(saved_result(concluded(run, USUAL)[1] | {"reason": ROW}))
     assert lines[0].endswith(f"{ROW}.")
     assert lines[1:3] == ["Other doubts:", "  - no table"]

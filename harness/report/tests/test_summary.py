@@ -19,7 +19,7 @@ from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
 from telegraft.harness.report.tests.records import headline, headline_text, show, verdict_record
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
-from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.findings import Findings
 from telegraft.harness.verdict.violations import Loss, OtherViolation, TwoLeaders
 from telegraft.harness.workloads.recorder import Tally
 

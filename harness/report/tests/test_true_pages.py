@@ -13,15 +13,15 @@ import pytest
 import trio
 
 from linearizability.report.tests.fixtures import checked, data_of
+from telegraft.harness.chat.observer import Observer
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.chat.run import ChatRun, Observer
 from telegraft.harness.report import evidence_section
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import MS, History
+from telegraft.harness.run.adapter.observer import SystemObserver
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
 from telegraft.harness.saved_runs.relocation import Relocation
-from telegraft.harness.system_runs.system_run import SystemObserver
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.verdict.violations import OtherViolation
@@ -102,9 +102,9 @@ def test_the_name_of_a_folder_is_not_taken_for_an_option(tmp_path, monkeypatch):
 
 
 def test_the_evidence_keeps_the_backticks_in_the_name_of_a_folder(tmp_path):
-    run = idle_run(ChatRun, ChatParams(seed=1, faults=()), tmp_path)
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
     concluded(run)
-    folder = run.folder.path.copy(tmp_path / "`copy`")
+    folder = run.state.folder.path.copy(tmp_path / "`copy`")
     (folder / "history.jsonl").touch()
     (folder / "listeners.jsonl").touch()
     entry = evidence_section._entry(read_run(folder), OtherViolation(anomaly="wrong-delivery", detail="twice"))
@@ -113,35 +113,35 @@ def test_the_evidence_keeps_the_backticks_in_the_name_of_a_folder(tmp_path):
 
 def observed_run(tmp_path, steps):
     """Record one step per second. Each is a node, and the term that it leads or else "down"."""
-    run = idle_run(ChatRun, ChatParams(seed=1, faults=()), tmp_path)
-    run.restarts = SimpleNamespace(node_changed=lambda node: None, found=[], notes=[])
-    with run.folder.history.open("wb") as stream:
-        run.recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
-        run.observer = Observer(SimpleNamespace(node_ids=[1, 2]), run.recorder)
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
+    run.checks = []
+    with run.state.folder.history.open("wb") as stream:
+        run.state.recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+        run.state.observer = Observer(SimpleNamespace(node_ids=[1, 2]), run.state.recorder)
         for node, term in steps:
             if term == "down":
                 run._node_changed(SimpleNamespace(node_id=node, has_exited=True), "down")
             else:
-                run.observer.record_leader(node, term)
-        run.recorder.end()
+                run.state.observer.record_leader(node, term)
+        run.state.recorder.end()
     return run
 
 
 def test_the_strip_of_a_leader_ends_when_it_goes_down(tmp_path):
     run = observed_run(tmp_path, [(1, 1), (2, "down"), (1, "down"), (1, "down"), (2, 2)])
-    run.folder.verdict.write_text(json.dumps({"verdict": "valid"}))
-    leaders = data_of(write_report(run.folder.path).read_text())["leaders"]
+    run.state.folder.verdict.write_text(json.dumps({"verdict": "valid"}))
+    leaders = data_of(write_report(run.state.folder.path).read_text())["leaders"]
     assert [(each["node"], each["start"] / 1e9, each["end"] / 1e9) for each in leaders] == [("1", 1, 2), ("2", 3, 4)]
 
 
 def test_two_leaders_of_a_term_are_shown_with_the_time_of_each(tmp_path):
-    run = idle_run(ChatRun, ChatParams(seed=1, faults=()), tmp_path)
-    with run.folder.history.open("wb") as stream:
-        run.observer = Observer(SimpleNamespace(node_ids=[1, 2]), Recorder(stream, lanes=1))
-        run.observer.record_leader(1, 4)
-        run.observer.record_leader(2, 4)
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
+    with run.state.folder.history.open("wb") as stream:
+        run.state.observer = Observer(SimpleNamespace(node_ids=[1, 2]), Recorder(stream, lanes=1))
+        run.state.observer.record_leader(1, 4)
+        run.state.observer.record_leader(2, 4)
     concluded(run)
-    page = write_report(run.folder.path).read_text()
+    page = write_report(run.state.folder.path).read_text()
     assert re.findall(r"<code>at [^,]+, node (\d) reported that it led term 4", page) == ["1", "2"]
 
 
@@ -152,25 +152,25 @@ def test_each_class_that_the_banner_of_a_chat_run_counts_is_drawn(tmp_path):
     history.read(5, 6, 1, [], 1)
     request = {"actor": "1", "chat": "2", "txn_id": "t", "text": "c"}
     history.call(7, 8, 0, "send", request, {"type": "posted", "seq": 5, "message_id": "990", "as_of": 4})
-    run = idle_run(ChatRun, ChatParams(seed=1, faults=()), tmp_path)
-    (history.write(tmp_path / "calls") / "history.jsonl").copy(run.folder.history)
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
+    (history.write(tmp_path / "calls") / "history.jsonl").copy(run.state.folder.history)
 
-    _, record = concluded(run, check_history(run.folder.history, 60, "chat"))
+    _, record = concluded(run, check_history(run.state.folder.history, 60, "chat"))
     _, *further = record["violations"]
     assert further
     assert [example["anomaly"] for example in record["examples"]] == further
-    assert 'id="example-1-core-' in write_report(run.folder.path).read_text()
+    assert 'id="example-1-core-' in write_report(run.state.folder.path).read_text()
 
 
 async def test_a_leader_without_terms_has_a_new_strip_after_its_restart(autojump_clock):
     node = SimpleNamespace(state="up")
     stream = io.BytesIO()
-    run = SimpleNamespace(
-        recorder=Recorder(stream, lanes=1), time_scale=1, params=SimpleNamespace(operation_timeout_s=1)
-    )
+    params = SimpleNamespace(operation_timeout_s=1, has_leader=True)
     system = Table("set")
     system.leader = AsyncMock(return_value=1)  # as its peers may say while it is down
-    observer = SystemObserver(SimpleNamespace(node_ids=[1], nodes={1: node}, sites={}), system, run)
+    observer = SystemObserver(
+        SimpleNamespace(node_ids=[1], nodes={1: node}, sites={}), system, params, Recorder(stream, lanes=1), 1
+    )
 
     async def recorded():
         with trio.move_on_after(5):

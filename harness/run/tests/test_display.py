@@ -15,7 +15,7 @@ from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report.tests.records import show
 from telegraft.harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.workloads.recorder import Recorder
 
 RECORD: dict[str, Any] = {

@@ -28,8 +28,7 @@ def largest_file(size):
 
 def test_history_ends_with_its_last_whole_record(tmp_path):
     errors = []
-    with HistoryFile(tmp_path / "history") as file:
-        file.on_failure = errors.append
+    with HistoryFile(tmp_path / "history", errors.append) as file:
         with largest_file(10):
             file.write(b"first\n")
             file.write(b"second\n")

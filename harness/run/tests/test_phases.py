@@ -3,27 +3,31 @@
 import io
 import socket
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from telegraft.harness.chat.clients import ChatUnderTest
 from telegraft.harness.chat.cluster import Cluster, Node
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.checks.check import Check
+from telegraft.harness.checks.nodes.failed_restarts import Restarts
 from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.one_run import run_phases, write_report
-from telegraft.harness.run import system_cluster
-from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.phases import NoNodeLeft
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.one_run import write_report
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.run_setup import params_of_system
+from telegraft.harness.run.supervisor import NoNodeLeft
+from telegraft.harness.run.tests.conclusion import check_in, fail_with, idle_run, set_course
 from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_runs.system_run import SystemRun
+from telegraft.harness.systems.clusters import system_cluster
 from telegraft.harness.systems.tests import small_system
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -34,15 +38,12 @@ from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.tests.sample_findings import FAILED_RESTART
 from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
-from telegraft.harness.workloads.recorder import Recorder
 
 NOWHERE = ("127.0.0.1", 1)
 
 
-async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, http=NOWHERE) -> ChatRun:
+async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, http=NOWHERE) -> Run:
     """A run with nodes that behave in this manner, of which only the start and the stop are carried out."""
-    params = ChatParams(seed=1)
-    schedule = draw_schedule(params)
 
     async def prepare(directory: Path, **options: Any) -> Cluster:
         command = [sys.executable, "-P", "-m", "telegraft.harness.cluster.tests.fake_node", manner]
@@ -52,13 +53,11 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, ht
         await links.open()
         return Cluster(nodes, links)
 
-    async def start_and_stop(cluster: Cluster) -> None:
-        async with run.started(cluster):
-            pass
-
-    monkeypatch.setattr("telegraft.harness.chat.run.prepare", prepare)
-    run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    await run.with_cluster(start_and_stop)
+    monkeypatch.setattr("telegraft.harness.chat.nodes.prepare", prepare)
+    run = idle_run(ChatParams(seed=1), folder)
+    run._watched = nullcontext
+    run.use_clients = AsyncMock()
+    await run.test_cluster()
     return run
 
 
@@ -86,7 +85,7 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
     assert record.get("report_error") == output
 
 
-def doubts(run: ChatRun) -> str:
+def doubts(run: Run) -> str:
     found = doubts_about(run.findings(HistoryCheck("valid", "all is explained")), [])
     return "\n".join(f"{doubt.code}: {doubt.sentence(HARNESS_RUN)}" for doubt in found)
 
@@ -102,14 +101,12 @@ def doubts(run: ChatRun) -> str:
     ],
 )
 async def test_an_error_that_ends_a_run_is_a_doubt_with_its_own_code(error, doubt, tmp_path, monkeypatch):
-    async def fail(self):
+    async def fail(self, instruments, resources):
         raise error
 
-    monkeypatch.setattr(ChatRun, "prepare_cluster", fail)
-    params = ChatParams(seed=1)
-    schedule = draw_schedule(params)
-    run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    await run_phases(run)
+    monkeypatch.setattr(ChatUnderTest, "prepare", fail)
+    run = idle_run(ChatParams(seed=1), tmp_path)
+    await run.test_cluster()
     assert doubts(run).startswith(doubt)
 
 
@@ -119,15 +116,15 @@ class IdleObserver(StatusObserver):
 
 OBSERVATIONS = {
     "nothing": (lambda run: None, "valid", "all is explained"),
-    "new leader": (lambda run: run.observer.record_leader(2, term=5), "valid", "all is explained"),
-    "second leader": (lambda run: run.observer.record_leader(2, term=4), "invalid", "1 and 2 both led term 4"),
-    "failed restart": (lambda run: run.restarts.found.append(FAILED_RESTART), "invalid", "cannot restart"),
-    "crash": (lambda run: run.crashes.append(NodeCrashed(detail="node 2 exited")), "unknown", "node 2 exited"),
-    "problem": (lambda run: run.add_doubt(Problem(detail="no table")), "unknown", "no table"),
-    "failed healing": (lambda run: run.nemesis.problems.append("node 3 is down"), "unknown", "node 3 is down"),
-    "no node left": (lambda run: run._note_failure(NoNodeLeft("exit code 9")), "unknown", "all nodes exited"),
-    "no progress": (lambda run: setattr(run, "liveness", "no write"), "unknown", "no write"),
-    "signal": (lambda run: setattr(run, "interrupted", True), "unknown", "interrupted"),
+    "new leader": (lambda run: run.state.observer.record_leader(2, term=5), "valid", "all is explained"),
+    "second leader": (lambda run: run.state.observer.record_leader(2, term=4), "invalid", "1 and 2 both led term 4"),
+    "failed restart": (lambda run: check_in(run, Restarts)._found.append(FAILED_RESTART), "invalid", "cannot restart"),
+    "crash": (lambda run: run.state.crashes.append(NodeCrashed(detail="node 2 exited")), "unknown", "node 2 exited"),
+    "problem": (lambda run: run.state.supervisor.doubts.append(Problem(detail="no table")), "unknown", "no table"),
+    "failed healing": (lambda run: run.state.nemesis.problems.append("node 3 is down"), "unknown", "node 3 is down"),
+    "no node left": (lambda run: fail_with(run, NoNodeLeft("exit code 9")), "unknown", "all nodes exited"),
+    "no progress": (lambda run: set_course(run.state, liveness="no write"), "unknown", "no write"),
+    "signal": (lambda run: setattr(run.state.supervisor, "is_interrupted", True), "unknown", "interrupted"),
 }
 """What happens to a run in which node 1 leads term 4, then the verdict and a part of its reason."""
 
@@ -136,20 +133,42 @@ OBSERVATIONS = {
 @pytest.mark.parametrize("observation", OBSERVATIONS)
 async def test_each_observation_of_a_run_reaches_its_verdict(subject: str, observation: str, tmp_path: Path) -> None:
     if subject == "chat":
-        params = ChatParams(seed=1, faults=())
-        schedule = draw_schedule(params)
-        run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
+        run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
     else:
-        run = system_run(Table(), tmp_path, io.BytesIO())
-    run.nemesis = SimpleNamespace(problems=[], notes=[], started={})
-    run.observer = IdleObserver((1, 2, 3), run.recorder)
-    run.observer.record_leader(1, term=4)
+        run = system_run(Table(), tmp_path, io.BytesIO(), faults=())
+    run.state.nemesis = SimpleNamespace(problems=[], notes=[], started={})
+    run.state.observer = IdleObserver((1, 2, 3), run.state.recorder)
+    run.state.observer.record_leader(1, term=4)
 
     observe, expected, output = OBSERVATIONS[observation]
     observe(run)
     word, reason = decide(run.findings(VALID), [])
     assert word == expected
     assert output in reason
+
+
+async def test_a_check_that_fails_before_the_stop_does_not_silence_the_others(tmp_path):
+    class Broken(Check):
+        async def before_stop(self):
+            raise KeyError(7)
+
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
+    earlier = check_in(run, Restarts).before_stop = AsyncMock()
+    run.checks.append(Broken(run.state))
+    with pytest.raises(KeyError):
+        await run._stop()
+    earlier.assert_awaited_once()
+
+
+def test_a_doubt_from_explain_is_an_error_and_is_not_dropped(tmp_path):
+    class Late(Check):
+        def explain(self, findings):
+            yield Problem(detail="no table")
+
+    run = idle_run(ChatParams(seed=1, faults=()), tmp_path)
+    run.checks.append(Late(run.state))
+    with pytest.raises(TypeError, match="only `judge` may yield"):
+        run.findings(VALID)
 
 
 @pytest.mark.long
@@ -174,25 +193,22 @@ async def test_start_is_retried_only_if_a_port_is_taken_whatever_the_node_prints
         if not is_taken:
             other_program.close()
         run = await stopped(manner, tmp_path, monkeypatch, address)
-    assert (run.folder.path / "1.log").read_text().count("error: ") == starts
+    assert (run.state.folder.path / "1.log").read_text().count("error: ") == starts
     assert "node 1 exited unexpectedly (exit code 1)" in doubts(run)
 
 
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="--system requires Linux")
 async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, monkeypatch):
-    params = params_for(ChatParams(seed=1, nodes=2, duration_s=2, faults=()), small_system.__file__, "", [])
-    schedule = draw_schedule(params)
-    recorder = Recorder(io.BytesIO(), lanes=params.clients)
-    run = SystemRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
-    run.folder.history.touch()
+    params = params_of_system(small_system.__file__, "", [], {"seed": 1, "nodes": 2, "duration_s": 2, "faults": ()})
+    run = idle_run(params, tmp_path)
 
     ports = free_ports(16)
     attempts = iter([ports[:8], ports[8:]])
     monkeypatch.setattr(system_cluster, "free_ports", lambda count: next(attempts))
     with socket.socket() as other_program:
         other_program.bind(("127.0.0.1", ports[0]))
-        await run_phases(run)
-    assert (run.doubts, run.crashes) == ([], [])
-    assert recorder.operations_succeeded > 0
-    assert "already in use" in (run.folder.path / "nodes-first-attempt/1.log").read_text()
+        await run.test_cluster()
+    assert (run.state.supervisor.doubts, run.state.crashes) == ([], [])
+    assert run.state.recorder.operations_succeeded > 0
+    assert "already in use" in (run.state.folder.path / "nodes-first-attempt/1.log").read_text()

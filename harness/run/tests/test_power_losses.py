@@ -1,6 +1,7 @@
 """Which power loss takes what a first start has not synced, in new runs and in replays."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,9 +9,9 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
-from telegraft.harness.run.power_losses import set_up_power_losses
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.run.tracing import set_up_power_losses
 from telegraft.harness.saved_runs.run_folder import create, load_params, replay_command
+from telegraft.harness.systems.params import SystemParams
 
 
 def params_of(seed, **fields):
@@ -20,7 +21,9 @@ def params_of(seed, **fields):
 
 def disk_of(params, folder, plans=(), **settings):
     disk = TracedDisk(TracerSettings(folder, folder / "disk", **settings))
-    set_up_power_losses(disk, 1, params, Schedule(params.seed, params.duration_s, plans))
+    set_up_power_losses(
+        SimpleNamespace(traced_disks={1: disk}), params, Schedule(params.seed, params.duration_s, plans)
+    )
     return disk
 
 

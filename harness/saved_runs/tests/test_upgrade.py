@@ -6,9 +6,8 @@ import pytest
 
 from linearizability.models.register import CasRegister
 from linearizability.saved_runs.run_format import FORMAT
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.run_setup import params_of_system
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.run_folder import NotARunFolder, create, load_params
 from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
@@ -61,7 +60,7 @@ def test_a_run_without_a_checker_is_checked_by_its_workload_name(tmp_path, model
 
 def test_a_new_folder_has_a_format_and_names_a_built_in_class_without_its_module(tmp_path):
     (tmp_path / "store.py").write_text(ADAPTER)
-    params = params_for(ChatParams(seed=1, faults=()), str(tmp_path / "store.py"), "", [])
+    params = params_of_system(str(tmp_path / "store.py"), "", [], {"seed": 1, "faults": ()})
     folder = create(tmp_path / "runs", params, draw_schedule(params))
 
     stored = json.loads(folder.params.read_text())

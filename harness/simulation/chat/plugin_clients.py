@@ -1,4 +1,4 @@
-"""Simulates a user's own state machine (``--state-machine``) with the workload of ``harness/chat/plugin_run.py``.
+"""Simulates a user's own state machine (``--state-machine``) with the workload of ``harness/chat/plugin_clients.py``.
 
 The program runs in real child processes. A node talks to its child inside a simulated blocking call, during which
 nothing else runs, so the run is repeatable if the program is deterministic.
@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from linearizability.history import Operation
-from telegraft.harness.chat.plugin_run import Digests, KeyValueCaller
+from telegraft.harness.chat.plugin_clients import Digests, KeyValueCaller
 from telegraft.harness.chat.workloads.client_calls import Service
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.clients import HEALTHY_TIMEOUTS_S, Clients

@@ -68,6 +68,9 @@ class PlainPaths:
                     if not entry.is_symlink() and entry not in self.stand_ins:
                         _move_without_replacing(entry, real / entry.name)
             shutil.rmtree(self.root)
+        self.root = None
+        self.links = {}
+        self.stand_ins = {}
 
 
 def _move_without_replacing(source: Path, target: Path) -> None:

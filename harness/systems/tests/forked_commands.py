@@ -14,8 +14,9 @@ from ast import literal_eval
 from functools import cache
 from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 from telegraft.dev.sizes import sized
 from telegraft.impl.runtime.processes.shutdown import parent_death_hook
@@ -24,17 +25,17 @@ lazy from telegraft.impl.cli import app
 PRELOADED = (
     "telegraft.impl.cli.app",
     "telegraft.harness.cli.run",
-    "telegraft.harness.one_run",
-    "telegraft.harness.run.own_network",
+    "telegraft.harness.run.one_run",
+    "telegraft.harness.systems.clusters.own_network",
     "telegraft.harness.run.run_setup",
-    "telegraft.harness.system_runs.system_run",
+    "telegraft.harness.run.adapter.nodes",
     "psutil",
 )
 
 FEW_CLIENTS = sized(["--clients=2"], [])
 """The options of a run whose verdict does not depend on the number of its operations."""
 
-UNSTRETCHED = {"run.phases.Run._schedule_scale": 1.0}
+UNSTRETCHED = {"run.fault_phase.schedule_scale": 1.0}
 """The constants of such a run if it has no elections either. A busy machine then extends only its timeouts."""
 
 
@@ -48,7 +49,8 @@ def run_harness(flags, variables=None, constants=None):
 def run_command(words, variables=None, cwd=None, constants=None):
     """Return the exit code and the text output of ``telegraft`` with these arguments.
 
-    At the small size, ``constants`` has values for names in the harness, such as ``faults.nemesis.RETRIES``.
+    At the small size, ``constants`` has values for names in the harness, such as ``faults.nemesis.RETRIES``. A
+    function returns its value.
     """
     parent = _parent()
     words = list(map(str, words))
@@ -96,7 +98,8 @@ def _become_command(words, environment, cwd, outputs, constants):
     os.environ.clear()
     os.environ.update(environment)
     for name, value in constants.items():
-        patch(f"telegraft.harness.{name}", value).start()
+        target = f"telegraft.harness.{name}"
+        patch(target, Mock(return_value=value) if callable(resolve_name(target)) else value).start()
     sys.argv = ["telegraft", *words]
     sys.exit(app.main())
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import trio
 
 from telegraft.harness.systems import System
+from telegraft.harness.systems.params import SystemParams, system_fields
 from telegraft.harness.systems.system import Site
 
 SMALL = Path(__file__).resolve().with_name("small_system.py")
@@ -45,3 +46,8 @@ class Scripted(System):
 
 
 SITES = {node: Site(node, Path(), {}, {}) for node in (1, 2, 3)}
+
+
+def params_for(system, model="", options=(), adapter_faults=(), **given):
+    """Return the parameters of a run of this built-in system or file."""
+    return SystemParams(**system_fields(str(system), model, options, {"seed": 1} | given, adapter_faults))

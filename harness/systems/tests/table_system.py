@@ -1,17 +1,17 @@
 """A system that keeps one table in memory, and runs on it."""
 
+from dataclasses import replace
+
 import trio
 
-from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Checker
-from telegraft.harness.run.display import Display
-from telegraft.harness.run.system_params import SystemParams
-from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_runs.system_run import SystemRun
+from telegraft.harness.run.adapter.final_reads import FinalReads
+from telegraft.harness.run.adapter.waits import Waits
+from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.systems import System
+from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.systems.tests.scripted_system import SMALL
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.workloads.recorder import Recorder
 
 VALID = HistoryCheck("valid", "all is explained")
 
@@ -61,8 +61,15 @@ def system_run(system, folder, history, **changes):
     model = changes.get("model", "register")
     checker = Checker(model=model, partition_by="" if model == "kv" else "key")
     params = params.model_copy(update={"checker": checker} | changes)
-    schedule = draw_schedule(params)
-    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
-    run.system = system
-    run.folder.history.touch()
-    return run
+    return idle_run(params, folder, adapter=system, history=history)
+
+
+def waits_of(run, cluster):
+    return Waits(replace(run.state, cluster=cluster), run.system.adapter)
+
+
+async def recover_and_read(run, workload, cluster):
+    """Take the final reads from this stand-in, which the run's checks do not see."""
+    state = replace(run.state, cluster=cluster)
+    await FinalReads(state, run.system.adapter, waits_of(run, cluster), workload)._recover_and_read()
+    run.state.course = state.course

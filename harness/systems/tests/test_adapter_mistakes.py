@@ -3,18 +3,17 @@
 import io
 import json
 import re
-import sys
 
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
-from telegraft.harness.run.phases import Run
-from telegraft.harness.run.system_cluster import _supervised_node
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.adapter import clients
+from telegraft.harness.run.tests.conclusion import concluded
+from telegraft.harness.systems.clusters.system_cluster import _supervised_node
 from telegraft.harness.systems.registry import SystemUnusable, version_of
 from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.scripted_system import params_for
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.checker_process import check_history
 
@@ -73,7 +72,7 @@ def test_a_mistake_during_the_run_is_unknown_and_names_its_method_and_line(owner
     async def check_in_subprocess(*_):
         return VALID
 
-    monkeypatch.setattr(sys.modules[Run.__module__], "check_in_subprocess", check_in_subprocess)
+    monkeypatch.setattr(clients, "check_in_subprocess", check_in_subprocess)
     adapter = write_adapter(tmp_path, owner, code)
     arguments = ["run", "--system", adapter, "--nodes", "1", "--no-report", "--json", "--out", str(tmp_path)]
     result = CliRunner().invoke(harness_app, arguments)
@@ -104,7 +103,7 @@ def test_a_mistake_during_the_run_is_unknown_and_names_its_method_and_line(owner
 )
 def test_an_attribute_of_the_wrong_form_is_named_before_the_run(owner, code, tmp_path):
     with pytest.raises(SystemUnusable, match=f"`{code.split()[0]}` of the {owner} must be"):
-        params_for(ChatParams(seed=1, faults=()), write_adapter(tmp_path, owner, code), "", [])
+        params_for(write_adapter(tmp_path, owner, code), faults=())
 
 
 @pytest.mark.parametrize(("reply", "expected"), [(5, "`ask` of the adapter (table_system.py"), (None, "1 of 1 ack")])
@@ -112,12 +111,12 @@ def test_a_set_that_is_not_read_as_a_list_gets_an_explained_verdict(reply, expec
     history = io.BytesIO()
     run = system_run(Table("set"), tmp_path, history, model="set")
     for f, request, result in (("add", {"key": "a", "value": 1}, None), ("read", {"key": "a"}, reply)):
-        run.recorder.invoke(0, f, request)
-        run.recorder.complete(0, "ok", {"request": request, "reply": result, "node": 1})
-    run.folder.history.write_bytes(history.getvalue())
+        run.state.recorder.invoke(0, f, request)
+        run.state.recorder.complete(0, "ok", {"request": request, "reply": result, "node": 1})
+    run.state.folder.history.write_bytes(history.getvalue())
 
-    findings = run.findings(check_history(run.folder.history, 60, "set", "key"))
-    assert expected in (findings.system_keys.lost or findings.history_check.reason)
+    _, record = concluded(run, check_history(run.state.folder.history, 60, "set", "key"))
+    assert expected in (record.get("lost") or record["reason"])
 
 
 def test_numbers_and_paths_in_a_command_line_become_strings(tmp_path):

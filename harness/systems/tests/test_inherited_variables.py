@@ -5,9 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.faults.tests.support import system
-from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable
+from telegraft.harness.systems.tests.scripted_system import params_for
 
 FILE = """
 command = "sh -c 'exec server ${STORE:-disk} $OWN $HOME $id'"  # not $COMMENT
@@ -28,7 +27,7 @@ class Store(table_system.Table):
 
 def params_of(file, text):
     file.write_text(text)
-    return params_for(system(), str(file), "", [])
+    return params_for(file)
 
 
 @pytest.fixture(autouse=True)

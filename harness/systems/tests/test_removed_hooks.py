@@ -6,7 +6,6 @@ from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.tests.forked_commands import run_command
 
 STORE = """
-from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests import small_system
 
 class Store(small_system.SmallStore):
@@ -15,6 +14,8 @@ class Store(small_system.SmallStore):
 SUBCLASS = """
     pass
 
+from telegraft.harness.system_runs.system_run import SystemRun
+
 class Audited(SystemRun):
     async def work(self, workload, cluster):
         await super().work(workload, cluster)
@@ -22,7 +23,7 @@ class Audited(SystemRun):
 """
 
 REFUSED = {
-    "subclass": (SUBCLASS, ["Audited", "internal", "`Workload`", "`check`"]),
+    "subclass": (SUBCLASS, ["store.py", "system_runs"]),
     "is_whole": ("    def is_whole(self, sites): return False", ["`is_whole`", "`is_healthy`"]),
 }
 

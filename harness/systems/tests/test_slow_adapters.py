@@ -10,11 +10,10 @@ import trio
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.failed_calls import describe_failures
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.systems.adapter_calls import SystemCaller
-from telegraft.harness.systems.tests.scripted_system import SITES, SMALL
-from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.systems.tests.scripted_system import SITES, SMALL, params_for
+from telegraft.harness.systems.tests.table_system import Table, system_run, waits_of
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.workloads.built_in_workloads import MIXES
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -87,8 +86,8 @@ async def test_a_call_that_never_succeeds_is_reported_with_its_remedy(system, ad
 
 async def test_a_slow_health_check_and_a_slow_leader_query_get_their_answers(tmp_path, autojump_clock):
     run = system_run(Slow(other_s=7), tmp_path, io.BytesIO())
-    assert await run._wait_until_healthy(CLUSTER) == ""
-    observer = run.create_observer(CLUSTER)
+    assert await waits_of(run, CLUSTER).why_unhealthy() == ""
+    observer = run.system.observer(CLUSTER, run.state.recorder)
     with trio.move_on_after(30):
         await observer.run()
     assert observer.leader() == 2
@@ -106,5 +105,5 @@ async def test_final_operations_that_each_fit_the_timeout_all_finish(autojump_cl
 def test_the_adapters_operation_timeout_is_saved_for_a_replay(tmp_path):
     adapter = tmp_path / "slow.py"
     adapter.write_text(f"{SMALL.read_text()}\nSmallStore.operation_timeout_s = 9\n")
-    params = params_for(ChatParams(seed=1, faults=()), str(adapter), "", [])
+    params = params_for(adapter, faults=())
     assert load_params(create(tmp_path, params, draw_schedule(params)).path).operation_timeout_s == 9

@@ -33,19 +33,21 @@ from telegraft.harness.params.base import Checker
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.records import sentences, show, verdict_record
 from telegraft.harness.run.display import Display
+from telegraft.harness.run.phases import Run
 from telegraft.harness.run.run_setup import with_local_code
-from telegraft.harness.run.shared_proxies import SharedProxies
-from telegraft.harness.run.system_cluster import prepare
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.supervisor import Supervisor
+from telegraft.harness.run.tests.conclusion import concluded, idle_run
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.saved_runs.user_code import CodeFinder
-from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import NotDone, System
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
+from telegraft.harness.systems.clusters.shared_proxies import SharedProxies
+from telegraft.harness.systems.clusters.system_cluster import prepare
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.system import HOST, Site
 from telegraft.harness.systems.tests.forked_commands import run_harness
-from telegraft.harness.systems.tests.scripted_system import SITES, SMALL, Scripted
+from telegraft.harness.systems.tests.scripted_system import SITES, SMALL, Scripted, params_for
+from telegraft.harness.systems.tests.table_system import waits_of
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
 from telegraft.harness.workloads.built_in_workloads import MIXES
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -59,7 +61,7 @@ from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 
 
 def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
-    params = params_for(ChatParams(seed=1), str(SMALL), "", ["bug=cache"], chose_faults=False)
+    params = params_for(SMALL, options=["bug=cache"])
     assert (params.model, params.fault_s, params.options) == ("register", (1.0, 2.0), {"bug": "cache"})
     assert set(params.faults) == {"kill", "pause", "partition", "client-link"}
     folder = create(tmp_path / "my runs", params, draw_schedule(params))
@@ -87,7 +89,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
 )
 def test_unsupported_run_options_are_rejected(system, model, options, faults, output):
     with pytest.raises(SystemUnusable, match=output):
-        params_for(ChatParams(seed=1, faults=faults), system, model, options)
+        params_for(system, model, options, faults=faults)
 
 
 @pytest.mark.parametrize(
@@ -136,7 +138,7 @@ def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monke
 
 
 def test_a_run_with_room_for_one_fault_kills_the_leader():
-    params = params_for(ChatParams(seed=1, duration_s=30), str(SMALL), "", [], chose_faults=False)
+    params = params_for(SMALL, duration_s=30)
     for seed in range(20):
         drawn = draw_schedule(params.model_copy(update={"seed": seed, "fault_s": (25.0, 30.0)})).faults
         long = [(fault.family, fault.aim) for fault in drawn if fault.family != "client-link"]
@@ -148,11 +150,8 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
     nameless = tmp_path / "nameless.py"
     nameless.write_text(SMALL.read_text().replace('name = "small store"', ""))
     for path, name in ((SMALL, "small store"), (nameless, "nameless")):
-        params = params_for(ChatParams(seed=1), str(path), "", [], chose_faults=False)
-        schedule = draw_schedule(params)
-        folder = create(tmp_path, params, schedule)
-        run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Display())
-        assert run._system_keys().system.name == name
+        _, record = concluded(idle_run(params_for(path), tmp_path))
+        assert record["system"]["name"] == name
 
 
 @pytest.mark.parametrize(
@@ -235,19 +234,19 @@ def make_run(tmp_path):
     """Makes a run without faults of an adapter, which is not started."""
     with ExitStack() as files:
 
-        def make(adapter=SMALL):
-            params = params_for(ChatParams(seed=1, faults=()), str(adapter), "", [])
+        def make(adapter=SMALL, **changes):
+            params = params_for(adapter, faults=()).model_copy(update=changes)
             schedule = draw_schedule(params)
             folder = create(tmp_path, params, schedule)
             history = files.enter_context(folder.history.open("wb"))
-            return SystemRun(params, schedule, folder, Recorder(history, lanes=8), Display())
+            return Run(params, schedule, folder, Recorder(history, lanes=8), Display(), Supervisor(folder))
 
         yield make
 
 
 def ask(run, f, outcome, **more):
-    run.recorder.invoke(0, f, {"key": "a"})
-    run.recorder.complete(0, outcome, {"request": {"key": "a"}, **more})
+    run.state.recorder.invoke(0, f, {"key": "a"})
+    run.state.recorder.complete(0, outcome, {"request": {"key": "a"}, **more})
 
 
 RIGHT = HistoryCheck("valid", "one order explains all")
@@ -259,7 +258,7 @@ def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_r
     for f, outcome in (("read", "ok"), ("write", "ok"), ("write", "fail")):
         ask(run, f, outcome)
     found = run.findings(RIGHT)
-    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5)
+    record = verdict_record(run.state.params, found, run_dir="x", replay="y", duration_s=5)
     go_on = f"telegraft harness run --system ./small_system.py --out {tmp_path}"
     assert record["adapter"] == {
         "works": True,
@@ -276,8 +275,8 @@ def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_r
     assert stream.getvalue().startswith("VALID  The adapter works and every reply was correct.\n")
     assert "Not tried: any fault." in stream.getvalue()
     assert go_on in stream.getvalue()
-    run.folder.write_json(run.folder.verdict, record)
-    page = write_report(run.folder.path).read_text()
+    run.state.folder.write_json(run.state.folder.verdict, record)
+    page = write_report(run.state.folder.path).read_text()
     assert "Valid: the adapter works and every reply was correct. No faults were injected.<" in page
     assert f'<code id="go-on">{go_on}</code>' in page
 
@@ -287,7 +286,7 @@ def test_replies_that_could_not_be_checked_are_not_called_right(make_run):
     ask(run, "read", "ok")
     ask(run, "write", "ok")
     found = run.findings(HistoryCheck("unknown", "the checker did not end"))
-    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5)
+    record = verdict_record(run.state.params, found, run_dir="x", replay="y", duration_s=5)
     assert (record["verdict"], record["reason"]) == ("unknown", "the checker did not end")
     assert record["adapter"]["headline"] == "the adapter works, but its replies could not be checked"
 
@@ -303,7 +302,7 @@ def test_an_operation_that_never_succeeds_is_reported_with_its_most_common_error
         "it came from `ask` of the adapter, so check that and the nodes' logs"
     ]
     assert found.doubts[0].code == "never-succeeded"
-    told = found.system_keys.adapter.record()
+    told = verdict_record(run.state.params, found, run_dir="x", replay="y", duration_s=5)["adapter"]
     assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")
 
 
@@ -312,15 +311,14 @@ def test_wrong_answers_without_faults_point_to_the_adapter(make_run):
     ask(run, "read", "ok")
     ask(run, "write", "ok")
     found = run.findings(HistoryCheck("invalid", "a stale read"))
-    assert "first check that `ask` returns" in found.system_keys.adapter.hints[-1]
+    record = verdict_record(run.state.params, found, run_dir="x", replay="y", duration_s=5)
+    assert "first check that `ask` returns" in record["adapter"]["hints"][-1]
 
 
 def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(make_run):
-    run, own = make_run(), (AdapterFault("reinstall", "wipe", restarts_node=True),)
-    run.params = run.params.model_copy(
-        update={"model": "set", "checker": Checker(model="set", partition_by="key"), "adapter_faults": own}
-    )
-    with run.folder.history.open("wb") as stream:
+    own = (AdapterFault("reinstall", "wipe", restarts_node=True),)
+    run = make_run(model="set", checker=Checker(model="set", partition_by="key"), adapter_faults=own)
+    with run.state.folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
         recorder.invoke(0, "add", request := {"key": "a", "value": 1})
         recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
@@ -333,7 +331,7 @@ def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(mak
 
 def test_dropped_replies_are_a_possible_cause_of_lost_writes(make_run):
     run = make_run()
-    with run.folder.history.open("wb") as stream:
+    with run.state.folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
         recorder.invoke(0, "add", request := {"key": "a", "value": 1})
         recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
@@ -341,7 +339,7 @@ def test_dropped_replies_are_a_possible_cause_of_lost_writes(make_run):
             recorder.nemesis(family, {"phase": "start", "kind": kind, "description": kind})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(run.folder.history).faults == ["lose-replies", "kill"]
+    assert lost_writes(run.state.folder.history).faults == ["lose-replies", "kill"]
 
 
 async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
@@ -350,7 +348,7 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
         run = make_run(path)
         node = SimpleNamespace(label="node 1", crashed=crashed)
-        return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}, serving={1}), at_start=True)
+        return waits_of(run, SimpleNamespace(sites={}, nodes={1: node}, serving={1})).why_unhealthy(at_start=True)
 
     replaced = "async def is_healthy(self, sites):\n    {}\nSmallStore.is_healthy = is_healthy\n"
     began_s = trio.current_time()

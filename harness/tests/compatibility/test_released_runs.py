@@ -31,7 +31,7 @@ REPLAY_WITHOUT_NODES = """
 from unittest.mock import patch
 from telegraft.impl.__main__ import main
 
-with patch("telegraft.harness.one_run.run_phases"):
+with patch("telegraft.harness.run.phases.Run.test_cluster"):
     main()
 """
 """The ``telegraft`` command, with runs that write their plan and then end."""

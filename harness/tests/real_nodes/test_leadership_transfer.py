@@ -15,7 +15,7 @@ import trio
 
 from telegraft.harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
 from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, prepare_direct
-from telegraft.harness.run.machine_load import LoadMonitor
+from telegraft.harness.cluster.machine_load import LoadMonitor
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
 from telegraft.impl.client.http.connections import open_http

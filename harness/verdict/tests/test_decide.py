@@ -10,10 +10,10 @@ import pytest
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.faults.family import FaultPlan
-from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.ledger import Entry, Unreached
 from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.report.tests.records import verdict_record
-from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.verdict.checker_process import HistoryCheck, parse_checker_output
 from telegraft.harness.verdict.decide import missed_faults, sanity_rows
 from telegraft.harness.verdict.doubts import NodeCrashed, NodeUnusable
@@ -78,7 +78,7 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
     ("change", "code"),
     [
         ({"interrupted": True}, "interrupted"),
-        ({"unreached": {"kill": [Unreached("why", doubt="kills miss")]}}, "server-not-reached"),
+        ({"unreached": {Entry("kill", "", (), 0): Unreached("why", doubt="kills miss")}}, "server-not-reached"),
         ({"doubts": [Problem(detail="why")]}, "problem"),
         ({"crashes": [NodeCrashed(detail="why")]}, "node-crashed"),
         ({"liveness": "no write"}, "no-progress"),
@@ -139,12 +139,9 @@ def test_a_crash_that_a_check_reports_is_stored_as_a_problem() -> None:
     assert (record["crashes"], record["problems"]) == (["of the run"], ["of a check"])
 
 
-@pytest.mark.parametrize(
-    ("group", "kind"),
-    [("system_keys", SystemKeys), ("power_loss_keys", PowerLossKeys), ("scenario_keys", ScenarioKeys)],
-)
-def test_further_keys_cannot_replace_the_verdict(group: str, kind: Any) -> None:
-    found = findings(interrupted=True, **{group: kind(verdict="valid")})
+@pytest.mark.parametrize("kind", [SystemKeys, PowerLossKeys, ScenarioKeys])
+def test_further_keys_cannot_replace_the_verdict(kind: Any) -> None:
+    found = findings(interrupted=True, keys=[kind(verdict="valid")])
     with pytest.raises(ValueError, match="'verdict' of the result is set twice"):
         verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
 
@@ -195,7 +192,8 @@ def test_each_required_fault_family_must_be_tested(
 
 @pytest.mark.parametrize(("harmless", "word"), [((True, True), "valid"), ((True, False), "unknown")])
 def test_a_required_family_is_excused_only_if_each_miss_is_harmless(harmless: tuple[bool, ...], word: str) -> None:
-    found = findings(faults_required=("pause",), unreached={"pause": [Unreached("why", "", one) for one in harmless]})
+    unreached = {Entry("pause", "", (), 0): Unreached("why", "", one) for one in harmless}
+    found = findings(faults_required=("pause",), unreached=unreached)
     found.fault_outcomes["pause"] = {"tested": 0, "untested": 2, "missed": 0}
     assert verdict(found)[0] == word
 

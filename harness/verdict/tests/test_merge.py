@@ -12,9 +12,10 @@ from telegraft.harness.checks.tests.support import (
 )
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import Findings, decide, violations_in
+from telegraft.harness.verdict.decide import decide, violations_in
+from telegraft.harness.verdict.findings import Comment, Excuse, Findings
 from telegraft.harness.verdict.found_violations import proof_in
-from telegraft.harness.verdict.merge import Comment, Excuse, merge
+from telegraft.harness.verdict.merge import explained, merge
 from telegraft.harness.verdict.remarks import Doubt, Problem
 from telegraft.harness.verdict.violations import ImpossibleStep, OtherViolation, Violation
 
@@ -51,8 +52,8 @@ histories = violations() | st.sampled_from([VALID, HistoryCheck("unknown", "too 
 quick = settings(max_examples=60)
 
 
-def run_with(history, **fields):
-    return Findings(history, {}, {}, 0, **fields)
+def run_with(history):
+    return Findings(history, {}, {}, 0)
 
 
 def verdict(history, found):
@@ -62,7 +63,8 @@ def verdict(history, found):
 @quick
 @given(histories, combinations, st.data())
 def test_order_does_not_matter_and_inputs_are_not_changed(history, found, data):
-    own = run_with(history, doubts=[OWN], warnings=PLAIN[:1])
+    own = run_with(history)
+    found = [OWN, PLAIN[0], *found]
     before = deepcopy((own, found))
     assert merge(own, found) == merge(own, data.draw(st.permutations(found))) == merge(own, found[::-1])
     assert (own, found) == before
@@ -95,9 +97,9 @@ def test_excused_violation_is_unknown_and_names_its_excuse(history, found):
 @given(histories, combinations)
 def test_no_doubt_plain_warning_or_violation_is_lost(history, found):
     own = warnings.OtherWarning(detail="own")
-    violation = OtherViolation(anomaly="impossible-step", detail="x")
+    violation = OtherViolation(anomaly="kept-bytes", detail="x")
     in_order = [Problem(detail="z"), Problem(detail="a")]
-    result = merge(run_with(history, doubts=in_order, warnings=[own], violations=[violation]), found)
+    result = merge(run_with(history), [*in_order, own, violation, *found])
     kept = [*result.doubts, *result.warnings]
     assert all(one in kept for one in found if one in CAUSES + PLAIN)
     assert own in kept
@@ -121,8 +123,15 @@ def test_violation_outside_the_history_needs_an_excuse_that_names_it(only, expec
     assert verdict(VALID, [STEP, Excuse(CAUSES[0], only)]) == expected
 
 
+@quick
+@given(histories, combinations, combinations)
+def test_explanation_cannot_change_the_verdict(history, found, later):
+    decided = merge(run_with(history), found)
+    assert decide(explained(decided, later), []) == decide(decided, [])
+
+
 def test_causes_precede_their_effects():
-    assert merge(run_with(VALID, doubts=[OWN]), CAUSES[::-1]).doubts == [*CAUSES[:3], OWN, CAUSES[3]]
+    assert merge(run_with(VALID), [OWN, *CAUSES[::-1]]).doubts == [*CAUSES[:3], OWN, CAUSES[3]]
 
 
 @pytest.mark.parametrize(("history", "evidence"), [(VALID, ["line 2"]), (invalid(evidence=["a read"]), ["a read"])])
@@ -138,4 +147,4 @@ def test_violation_without_a_name_has_the_class_that_was_counted(anomaly, expect
 
 def test_doubt_about_images_precedes_that_of_an_unused_directory():
     causes = [doubts.ImagesUndecided(detail="the data is elsewhere"), doubts.DiskNotTracked(detail="no write")]
-    assert merge(run_with(VALID, doubts=causes[1:]), causes[:1]).doubts == causes
+    assert merge(run_with(VALID), causes[::-1]).doubts == causes

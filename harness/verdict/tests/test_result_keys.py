@@ -26,7 +26,7 @@ BARE_OBJECTS = {
 
 def record_of(**keys):
     phases = ScenarioKeys(phases=[{"name": "backup", "begin_s": 0, "duration_s": 1, "passed": True}])
-    found = replace(findings(), system_keys=SystemKeys(**keys), scenario_keys=phases)
+    found = replace(findings(), keys=[SystemKeys(**keys), phases])
     return result_of(PARAMS, found, run_dir="x", replay="y", duration_s=1).record()
 
 

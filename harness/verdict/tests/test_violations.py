@@ -11,17 +11,17 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from telegraft.harness.campaign.real.campaign import _violation
-from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.report import violation_headline
 from telegraft.harness.report.summary import headline_text, show
 from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.verdict import violations
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.decide import PowerLoss, result_of
+from telegraft.harness.verdict.decide import result_of
 from telegraft.harness.verdict.doubts import KeyIgnored
+from telegraft.harness.verdict.findings import Excuse, PowerLoss
 from telegraft.harness.verdict.hints import JobsNotArrived, ProcessingStopped
-from telegraft.harness.verdict.merge import Excuse, merge
+from telegraft.harness.verdict.merge import merge
 from telegraft.harness.verdict.remarks import HARNESS_RUN, KINDS
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashFinding, PowerLossKeys, SystemKeys
@@ -68,7 +68,7 @@ OTHERS = [
 def with_violations(*found):
     result = findings(violations=list(found))
     if any(isinstance(violation, violations.Loss) for violation in found):
-        result.history_check = HISTORY
+        return replace(result, history_check=HISTORY)
     return result
 
 
@@ -183,8 +183,8 @@ def test_violation_of_a_later_release_is_still_one():
 )
 def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(losses, kills_s, is_advised):
     found = findings(history_check=replace(HISTORY, since_s=4, at_s=8), kills_s=kills_s)
-    found.power_losses = [PowerLoss(*loss) for loss in losses]
-    result = concluded(found, power_loss_keys=PowerLossKeys(unsynced_writes_lost=3))
+    found = replace(found, power_losses=[PowerLoss(*loss) for loss in losses])
+    result = concluded(found, keys=[PowerLossKeys(unsynced_writes_lost=3)])
     assert ("fsync" in headline_text(result, HARNESS_RUN)) == is_advised
 
 
@@ -198,15 +198,15 @@ def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(lo
     ],
 )
 async def test_only_crashes_outside_a_power_loss_are_other_causes(tmp_path, family, loses_unsynced, cuts_power, kills):
-    run = idle_run(ChatRun, PARAMS, tmp_path)
+    run = idle_run(PARAMS, tmp_path)
     node = SimpleNamespace(node_id=1, state="down", has_exited=False, loses_unsynced=loses_unsynced)
     run._faults_scope = trio.CancelScope()
-    entry = run.recorder.ledger.start(family, family, kills=(1,))
+    entry = run.state.recorder.ledger.start(family, family, kills=(1,))
     for is_losing_power in cuts_power:
         node.is_losing_power = is_losing_power
         run._node_changed(node, "down")
         run._node_changed(node, "up")
-    run.recorder.ledger.healed(entry)
+    run.state.recorder.ledger.healed(entry)
 
     run._faults_scope = None
     node.is_losing_power = False
@@ -224,7 +224,7 @@ def test_screen_states_the_damage_of_a_crash_image_once():
     finding = CrashFinding(anomaly="lost-write", reason="3 of 9 adds are missing", state="kill", calls=["a"] * 3)
     finding.contradiction = ["a call"] * 30
     images = {"states": ["kill"], "findings": [finding.record()]}
-    result = concluded(with_violations(finding.violation), system_keys=SystemKeys(crash_images=images))
+    result = concluded(with_violations(finding.violation), keys=[SystemKeys(crash_images=images)])
     console = Console(file=io.StringIO(), width=100)
     show(result, HARNESS_RUN, console)
     assert console.file.getvalue().count("3 of 9") == 1

@@ -34,5 +34,5 @@ def test_dequeue_takes_the_element_that_was_enqueued():
 async def test_rows_of_a_bank_name_its_accounts(autojump_clock):
     rows = [frozendict(account=account, balance=5) for account in "ab"]
     system = MemoryStore("bank-total", lambda *call: rows)
-    await check_of(Bank, cluster_of(), system).before_workload(1, None)
+    await check_of(Bank, cluster_of(), system).before_workload()
     assert len(system.asked) > 1

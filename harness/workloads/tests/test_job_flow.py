@@ -6,9 +6,8 @@ from itertools import count
 import pytest
 import trio
 
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.params.defaults import RUNS
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.systems.tests.scripted_system import params_for
 from telegraft.harness.workloads.job_flow import JobFlow
 from telegraft.harness.workloads.workload import Request
 
@@ -96,7 +95,7 @@ async def test_job_that_is_read_late_is_no_sign_of_recent_work(autojump_clock):
 def test_only_the_default_rate_is_paced_and_the_replay_command_keeps_that(tmp_path, model, given, is_paced):
     file = tmp_path / "app.toml"
     file.write_text(f'command = "true"\nport = 1\nclient = "cat"\nmodel = "{model}"\n[tier.db]\ncommand = "true"')
-    params = params_for(ChatParams(seed=1, **given), str(file), "", [], chose_faults=False)
+    params = params_for(file, **given)
     assert params.paces_adds == is_paced
     assert ("--rate" not in params.replay_command(RUNS)) == is_paced
 

@@ -1,5 +1,6 @@
 """A run waits for the acknowledged adds that a worker has not applied yet, and tells late ones from lost ones."""
 
+import io
 import json
 import math
 import random
@@ -14,7 +15,7 @@ from telegraft.harness.run.tests.conclusion import codes, concluded
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES
-from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.systems.tests.table_system import Table, recover_and_read, system_run
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS, Mix
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -87,34 +88,34 @@ def lossy(due):
 
 async def run_against(system, tmp_path, recoveries=1):
     """Return the run's record, its history's records, the notes on its screen, and how long it took."""
-    run = system_run(
-        system, tmp_path, None, model=system.model, operations=("read", "add"), faults=(), rate_per_client=15
-    )
+    history = io.BytesIO()
+    shape = {"model": system.model, "operations": ("read", "add"), "faults": (), "rate_per_client": 15}
+    run = system_run(system, tmp_path, history, **shape)
     delays_s = []
-    run.display.expect_delay = delays_s.append
+    run.state.progress.expect_delay = delays_s.append
     cluster = SimpleNamespace(nodes={}, serving=set(SITES), sites=SITES)
-    with run.folder.history.open("wb") as stream:
-        run.recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
-        generator = system.workload()
-        workload = KeyedWorkload(
-            run.params,
-            run.recorder,
-            lambda lane: SystemCaller(system, SITES, lane),
-            generator,
-            wait=run._backlog_wait(generator),
-        )
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(workload.run)
-            await trio.sleep(2)
-            workload.stop()
-        for _ in range(recoveries):
-            await run._check_recovery(workload, cluster)
+    run.state.recorder = Recorder(history, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
+    generator = system.workload()
+    workload = KeyedWorkload(
+        run.state.params,
+        run.state.recorder,
+        lambda lane: SystemCaller(system, SITES, lane),
+        generator,
+        wait=run.clients._backlog_wait(generator),
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(workload.run)
+        await trio.sleep(2)
+        workload.stop()
+    for _ in range(recoveries):
+        await recover_and_read(run, workload, cluster)
 
-    _, record = concluded(run, check_history(run.folder.history, 60, system.model, "key"))
+    run.state.folder.history.write_bytes(history.getvalue())
+    _, record = concluded(run, check_history(run.state.folder.history, 60, system.model, "key"))
     return SimpleNamespace(
         record=record,
-        history=[json.loads(line) for line in run.folder.history.read_bytes().splitlines()],
-        notes=[text for _, text, _ in run.view.events],
+        history=[json.loads(line) for line in run.state.folder.history.read_bytes().splitlines()],
+        notes=[text for _, text, _ in run.state.progress.view.events],
         delays_s=delays_s,
         seconds=trio.current_time() - system.began_s,
     )

@@ -4,8 +4,6 @@ import io
 import json
 import random
 from collections import Counter
-from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -13,10 +11,10 @@ import trio
 from telegraft.dev.sizes import sampled
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.network.links import Links
-from telegraft.harness.one_run import run_clients
 from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems import Aborted, Client, NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
 from telegraft.harness.verdict.checker_process import check_history
@@ -189,8 +187,8 @@ async def test_one_key_of_many_that_one_node_cannot_read_is_missed(node, positio
     store = Damaged("register")
     run = system_run(store, tmp_path, io.BytesIO(), shape=Shape(key_updates=1))
     clients = KeyedWorkload(
-        run.params,
-        run.recorder,
+        run.state.params,
+        run.state.recorder,
         lambda lane: SystemCaller(store, SITES, lane),
         WORKLOADS["register"],
         pinned_writers=PINNED_WRITERS,
@@ -216,7 +214,9 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
         async def close(self, connection):
             self.connections -= 1
 
-    async def work_briefly(workload, cluster):
+    async def work_briefly():
+        await run.clients.begin()
+        workload = run.clients.workload
         if limit < 17:  # the first client gets its connections, so some pinned writers get none
             await workload.wait_for_progress()
         async with trio.open_nursery() as nursery:
@@ -227,11 +227,9 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     store = Limited("register")
     history = io.BytesIO()
     run = system_run(store, tmp_path, history, clients=clients, shape=Shape(key_updates=1))
-    run.work = work_briefly
-    cluster = SimpleNamespace(sites=SITES, all_sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
-    run._read_under_damaged_leader = AsyncMock()
-    run.cluster = cluster
-    await run_clients(run, cluster, run.params)
+    run.use(SystemCluster({}, Links({}), SITES, SITES))
+    run._work = work_briefly
+    await run.use_clients()
 
     assert len(store.rows) > FEW_KEYS
-    assert run.liveness == ""
+    assert run.state.course.liveness == ""

@@ -20,16 +20,15 @@ from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.checks.history_calls import contradiction_lines
 from telegraft.harness.cli import harness_app
 from telegraft.harness.report.page import write_report
-from telegraft.harness.run.system_params import params_for
-from telegraft.harness.run.tests.conclusion import concluded
+from telegraft.harness.run.tests.conclusion import concluded, set_course
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.systems import NotDone, Request, System, Workload
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.adapters.postgresql import PostgreSQL
 from telegraft.harness.systems.registry import SystemUnusable
 from telegraft.harness.systems.tests.forked_commands import run_command
-from telegraft.harness.systems.tests.scripted_system import SITES
-from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.systems.tests.scripted_system import SITES, params_for
+from telegraft.harness.systems.tests.table_system import Table, recover_and_read, system_run, waits_of
 from telegraft.harness.verdict.checker_process import check_history, check_in_subprocess
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
@@ -68,7 +67,7 @@ async def used(system, tmp_path, *, seconds=3, finish=True, **check_options):
 
 
 def own_params(*options, seed=1):
-    return params_for(ChatParams(seed=seed), str(OWN), "", options, chose_faults=False)
+    return params_for(OWN, options=options, seed=seed)
 
 
 @pytest.mark.long
@@ -117,7 +116,7 @@ def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
 def test_a_mistake_in_the_adapter_is_named_before_the_run(old, new, output, tmp_path):
     (tmp_path / "mine.py").write_text(OWN.read_text().replace(old, new))
     with pytest.raises(SystemUnusable, match=output):
-        params_for(ChatParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+        params_for(tmp_path / "mine.py", faults=())
 
 
 DRAIN = "from telegraft.harness.systems import AdapterFault as F; faults = (F('drain', {}, removes_node=True),); del F"
@@ -144,7 +143,7 @@ def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tm
 def test_an_adapter_may_have_any_names_but_an_override_must_exist(tmp_path):
     def params_with(name, attributes):
         (tmp_path / name).write_text(OWN.read_text().replace("set_up_first = True", attributes))
-        return params_for(ChatParams(seed=1, faults=()), str(tmp_path / name), "", [])
+        return params_for(tmp_path / name, faults=())
 
     marked = "from typing import override as _override\n    @_override\n    def {}(self): return ''"
     with pytest.raises(SystemUnusable, match="`verison` of the adapter is marked with @override"):
@@ -167,7 +166,7 @@ async def test_an_early_set_up_that_never_succeeds_names_its_error(retry, output
     run = system_run(Refusing(), tmp_path, io.BytesIO())
     cluster = SimpleNamespace(sites=SITES, nodes={1: SimpleNamespace(label="node 1", crashed="", log_tail=str)})
     with pytest.raises(SetUpFailed, match=output):
-        await run._set_up(cluster, retry=retry)
+        await waits_of(run, cluster).set_up(retry=retry)
 
 
 async def test_recovery_leaves_out_a_node_that_rejected_a_damaged_file(tmp_path, autojump_clock):
@@ -184,9 +183,11 @@ async def test_recovery_leaves_out_a_node_that_rejected_a_damaged_file(tmp_path,
     await system.set_up(SITES)
     run = system_run(system, tmp_path, io.BytesIO())
     nodes = {node: SimpleNamespace(state="up", crashed=node == 3) for node in SITES}
-    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, SITES, n), system.workload())
-    await run._check_recovery(workload, SimpleNamespace(sites=SITES, nodes=nodes, serving={1, 2}))
-    assert run.liveness == ""
+    workload = KeyedWorkload(
+        run.state.params, run.state.recorder, lambda n: SystemCaller(system, SITES, n), system.workload()
+    )
+    await recover_and_read(run, workload, SimpleNamespace(sites=SITES, nodes=nodes, serving={1, 2}))
+    assert run.state.course.liveness == ""
 
 
 # --- pinned writers ---
@@ -291,10 +292,10 @@ def history_of(path, steps):
 
 def test_stale_read_without_final_reads_is_not_a_violation(tmp_path):
     run = system_run(Table("eventual-set"), tmp_path, io.BytesIO(), model="eventual-set")
-    history_of(run.folder.history, [("add", 1, 1), ("read", [], 2)])
-    checked = check_history(run.folder.history, 60, "eventual-set", "key")
+    history_of(run.state.folder.history, [("add", 1, 1), ("read", [], 2)])
+    checked = check_history(run.state.folder.history, 60, "eventual-set", "key")
     assert run.findings(checked).history_check.verdict == "unknown"
-    run._check_context.has_read_everything = True
+    set_course(run.state, has_read_everything=True)
     assert run.findings(checked).history_check.verdict == "invalid"
 
 
@@ -331,9 +332,9 @@ def test_replicas_that_lack_writes_are_named_whichever_was_read_last(reads, outp
 )
 def test_a_loss_leads_the_verdict_only_if_no_other_violation_came_first(model, early_read, anomaly, tmp_path):
     run = system_run(Table(model), tmp_path, io.BytesIO(), model=model)
-    run._check_context.has_read_everything = True
-    history_of(run.folder.history, [ADDS[0], ("read", early_read, 1), *ADDS[1:], ("read", [1, 3], 1)])
-    _, record = concluded(run, check_history(run.folder.history, 60, model, "key"))
+    set_course(run.state, has_read_everything=True)
+    history_of(run.state.folder.history, [ADDS[0], ("read", early_read, 1), *ADDS[1:], ("read", [1, 3], 1)])
+    _, record = concluded(run, check_history(run.state.folder.history, 60, model, "key"))
     title, *lines = record["headline"]
     assert record["anomaly"] == anomaly
     assert title.lower().startswith(f"invalid  {anomaly.replace('-', ' ')}{' value' * (anomaly == 'phantom')}")
@@ -433,7 +434,7 @@ def test_the_level_to_check_is_an_option(tmp_path):
     adapter.write_text(OWN.read_text().replace('"highest"', '"list-append"').replace("Writes()", "super().workload()"))
 
     def check_options(*options):
-        return params_for(ChatParams(seed=1, faults=()), str(adapter), "", options).check_options
+        return params_for(adapter, options=options, faults=()).check_options
 
     assert check_options() == {"level": "serializable"}
     assert check_options("level=read-committed") == {"level": "read-committed"}

@@ -25,9 +25,9 @@ from linearizability.saved_runs.tests.stores import (
     read,
     save,
 )
-from telegraft.harness.chat.params import ChatParams, PluginParams
+from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.run_setup import params_of_system
 from telegraft.harness.saved_runs.run_folder import create
 
 EARLIER = "20250102T040405.000+0300"  # sorts after STAMP, but is an hour older
@@ -300,7 +300,7 @@ def test_a_history_cannot_clear_the_check_of_its_run(tmp_path, check, code):
 def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, names_model):
     description = tmp_path / "app.toml"
     description.write_text('command = "true"\nport = 80\nload = "true"\ncheck = "true"\n')
-    params = params_for(ChatParams(seed=1, nodes=1, faults=()), str(description), "", (), chose_faults=False)
+    params = params_of_system(str(description), "", (), {"seed": 1, "nodes": 1, "faults": ()})
     folder = create(tmp_path / "runs", params, draw_schedule(params))
     replay = folder.path / "replay.txt"
     assert "telegraft check" not in replay.read_text()

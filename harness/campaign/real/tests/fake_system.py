@@ -8,9 +8,9 @@ from telegraft.harness.campaign.real.campaign import Campaign, CampaignRun
 from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.campaign.real.shrink import faults_of
-from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.saved_runs.run_folder import new_folder
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.systems.params import SystemParams
 
 STRETCH = 3
 """How many times later than planned the faults start and end."""

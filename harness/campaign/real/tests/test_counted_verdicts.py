@@ -18,12 +18,12 @@ WAIT_S = 60
 @pytest.fixture
 def supervised(monkeypatch, tmp_path):
     """Returns a function that makes a run with these keys end, without a process, and returns what it yields."""
-    for name in ("adopt_orphans", "kill_descendants", "enter_network", "run_class"):
+    for name in ("adopt_orphans", "kill_descendants", "enter_network"):
         monkeypatch.setattr(processes, name, lambda *arguments: None)
     monkeypatch.setattr(processes, "call_in_child", lambda function, *arguments: (function(), 0, 0.0))
 
     def supervise(keys, *, interrupted=False, deadline=math.inf):
-        async def run(params, out, display, kind, *, report, limits):
+        async def run(params, out, display, *, report, limits):
             display.expect_delay(WAIT_S)
             result = saved_result({"reason": "why", **keys})
             return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), result=result, interrupted=interrupted)

@@ -15,8 +15,7 @@ from linearizability.models.register import CasRegister
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams, PluginParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.run_setup import with_local_code
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.run_setup import params_of_system, with_local_code
 from telegraft.harness.saved_runs.run_folder import create, new_folder
 from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound, save_code
 from telegraft.harness.saved_runs.wrappers import Wrapper, read_wrapper, write_wrapper
@@ -281,12 +280,12 @@ def test_real_run_gets_the_local_plugin(ci, laptop, replayed):
 
 
 def test_real_run_gets_the_local_adapter_and_model(ci, laptop, replayed):
-    params = replayed(params_for(ChatParams(seed=1, faults=()), FILE, "", []))
+    params = replayed(params_of_system(FILE, "", [], {"seed": 1, "faults": ()}))
     assert (params.adapter, params.model_name) == (str(laptop / FILE), f"{laptop / FILE}:Stock")
     assert files_that_name(ci, laptop / "run") == []
 
 
 def test_paths_in_options_follow_the_checkout_only_if_they_lead_into_it(ci, laptop, replayed):
     options = [f"server=/bin/sh {ci}/serve --route=/checks/", f"library={ci}/checks"]
-    params = replayed(params_for(ChatParams(seed=1, faults=()), FILE, "", options))
+    params = replayed(params_of_system(FILE, "", options, {"seed": 1, "faults": ()}))
     assert params.options == {"server": f"/bin/sh {laptop}/serve --route=/checks/", "library": f"{laptop}/checks"}

@@ -19,12 +19,11 @@ from telegraft.harness.campaign.console import ProgressDisplay
 from telegraft.harness.campaign.processes import NoResult, Notice
 from telegraft.harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
 from telegraft.harness.campaign.tests.support import DaskCluster, wait_until
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.pytest_helpers.assertions import assert_valid_under_faults
 from telegraft.harness.run.options import schedule_command
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.run_setup import params_of_system
 from telegraft.harness.systems.tests import small_system
 
 pytestmark = pytest.mark.long
@@ -156,7 +155,7 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
     adapter = tmp_path / "never_healthy.py"
     adapter.write_text(NEVER_HEALTHY)  # a run that has started would shorten its workload, and end in time
-    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), str(adapter), "", [], chose_faults=True)
+    params = params_of_system(str(adapter), "", [], {"seed": 1, "duration_s": 600, "nodes": 1, "faults": ()})
     plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]
     try:
         with closing(run_plans(plans, 2)) as results:
@@ -173,7 +172,7 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
 def test_error_of_every_update_arrives_before_the_result_and_explains_the_deadline(tmp_path):
     adapter = tmp_path / "wrong_route.py"
     adapter.write_text(WRONG_ROUTE)
-    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), str(adapter), "", [], chose_faults=True)
+    params = params_of_system(str(adapter), "", [], {"seed": 1, "duration_s": 600, "nodes": 1, "faults": ()})
     notices = []
 
     def interrupt(notice):

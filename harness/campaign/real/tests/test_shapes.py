@@ -19,7 +19,8 @@ from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.systems.adapters.etcd import Etcd
 from telegraft.harness.systems.tests.table_system import VALID, Table
-from telegraft.harness.verdict.decide import Findings, sanity_rows, success_row
+from telegraft.harness.verdict.decide import sanity_rows
+from telegraft.harness.verdict.findings import Findings, success_row
 
 pytestmark = pytest.mark.long
 

@@ -7,15 +7,15 @@ import pytest
 from rich.console import Console
 
 from telegraft.harness.campaign.track_record import expected_verdicts
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.records import show, verdict_record
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.run_setup import params_of_system
+from telegraft.harness.run.supervisor import Supervisor
 from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES, Scripted
@@ -59,13 +59,13 @@ def test_only_definitely_lost_writes_are_reported_missing(steps, output, tmp_pat
 
 @pytest.mark.long
 def test_terminal_and_report_open_with_the_loss(tmp_path):
-    params = params_for(ChatParams(seed=1), "chat", "set", [], chose_faults=False)
+    params = params_of_system("chat", "set", [], {"seed": 1})
     schedule = draw_schedule(params)
     folder = create(tmp_path, params, schedule)
     with folder.history.open("wb") as stream:
         recorder = recorded(stream, [("add", 7, None, "ok"), ("add", 8, None, "ok"), ("read", None, [8], "ok")])
-    run = SystemRun(params, schedule, folder, recorder, Display())
-    run.system.uncut = ("votes",)
+    run = Run(params, schedule, folder, recorder, Display(), Supervisor(folder))
+    run.system.adapter.uncut = ("votes",)
     found = run.findings(check_history(folder.history, 60, "set", "key"))
     record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5)
     terminal = io.StringIO()

@@ -11,19 +11,21 @@ import trio
 
 from linearizability.verdict import EXIT_CODES
 from telegraft.harness.chat.day.bulk_writer import LANES, BulkWriteFailed, BulkWriter
+from telegraft.harness.chat.day.clients import DayCheck, longest_gap_s, successful_writes
 from telegraft.harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
 from telegraft.harness.chat.day.params import DayParams
-from telegraft.harness.chat.day.run import DayRun, longest_gap_s, successful_writes
 from telegraft.harness.chat.day.script import Phase
-from telegraft.harness.chat.run import Observer
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.tests.conclusion import concluded, idle_run
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.supervisor import Supervisor
+from telegraft.harness.run.tests.conclusion import check_in, concluded, idle_run, set_course
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import VerdictName, decide
-from telegraft.harness.verdict.result_keys import PhaseOutcome
+from telegraft.harness.verdict.merge import of_kind
+from telegraft.harness.verdict.result_keys import PhaseOutcome, ScenarioKeys
 from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller
 from telegraft.harness.workloads.recorder import EndType, Recorder, Value
 from telegraft.impl.chat import commands
@@ -73,15 +75,16 @@ def checked_day(
         for _ in written_at_s:
             recorder.invoke(0, "send", {})
             recorder.complete(0, "ok", {"request": {}, "reply": {"type": "posted"}})
-    run = DayRun(params, schedule, run_folder, recorder, Display())
-    run.time_scale = time_scale
-    run.outcomes += [
+    run = Run(params, schedule, run_folder, recorder, Display(), Supervisor(run_folder))
+    run.state.time_scale = time_scale
+    run.clients.log.outcomes += [
         PhaseOutcome(name="grow", begin_s=0, duration_s=30, passed=True),
         PhaseOutcome(name="shrink", begin_s=30, duration_s=10, passed=True),
     ]
     found = run.findings(HistoryCheck("valid", "all is explained"))
     word, reason = decide(found, [])
-    return found.scenario_keys.record(), word, reason
+    [keys] = of_kind(ScenarioKeys, found.keys)
+    return keys.record(), word, reason
 
 
 def test_day_with_continuous_writes_is_valid(tmp_path: Path) -> None:
@@ -115,15 +118,15 @@ def test_a_gap_of_the_allowed_length_is_valid(tmp_path: Path) -> None:
     assert checked_day(tmp_path, [10.0, 20.0, 30.0])[1] == "valid"
 
 
-def doubts_of(run: DayRun) -> list[tuple[str, str]]:
+def doubts_of(run: Run) -> list[tuple[str, str]]:
     """Return the codes and details of the doubts, except those that any run without clients has."""
     doubts = concluded(run)[1]["coded_doubts"]
     return [(doubt["code"], doubt["detail"]) for doubt in doubts if doubt["code"] != "too-few"]
 
 
 def test_a_day_without_progress_at_its_end_is_unknown_and_names_the_faults_that_it_missed(tmp_path: Path) -> None:
-    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
-    run.liveness = "no write"
+    run = idle_run(DayParams(seed=1), tmp_path)
+    set_course(run.state, liveness="no write")
     assert doubts_of(run) == [("no-progress", "no write")]
     assert concluded(run)[1]["faults_missed"] == ["membership", "restart", "disk-full", "disk-slow"]
 
@@ -135,14 +138,14 @@ async def test_a_phase_that_fails_is_a_doubt(error, why, tmp_path, autojump_cloc
             raise error
         await trio.sleep_forever()
 
-    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
-    run.machine.move_on_after = trio.move_on_after
+    run = idle_run(DayParams(seed=1), tmp_path)
+    run.state.machine.move_on_after = trio.move_on_after
     maintenance = SimpleNamespace(operator=SimpleNamespace(last_error=""))
-    assert not await run._execute(Phase("grow", "membership", 60, execute), maintenance)
+    assert not await run.clients._execute(Phase("grow", "membership", 60, execute), maintenance)
 
     code, detail = doubts_of(run)[0]
     assert (code, detail.startswith(f"grow: {why}")) == ("check-incomplete", True)
-    assert run.outcomes[0].why.startswith(why)
+    assert run.clients.log.outcomes[0].why.startswith(why)
 
 
 @pytest.mark.parametrize(
@@ -157,10 +160,10 @@ async def test_an_audit_that_finds_an_error_is_a_violation_and_else_a_doubt_if_i
             raise outcome
         return outcome
 
-    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
-    run.cluster = SimpleNamespace(nodes={}, client_urls=lambda: {1: "http://127.0.0.1:1"})  # never called
-    run.bulk_writer = SimpleNamespace(audit=audit, bytes=0, messages=0, audited=0)
-    await run.after_workload()
+    run = idle_run(DayParams(seed=1), tmp_path)
+    run.state.cluster.client_urls = lambda: {1: "http://127.0.0.1:1"}  # never called
+    run.clients.log.bulk_writer = SimpleNamespace(audit=audit, bytes=0, messages=0, audited=0)
+    await check_in(run, DayCheck).after_final_reads()
     assert doubts_of(run) == [("check-incomplete", detail) for detail in details]
     record = concluded(run)[1]
     assert (record["reason"] if record["verdict"] == "invalid" else "") == violation
@@ -171,16 +174,13 @@ async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: 
         return {}
 
     phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
-    monkeypatch.setattr("telegraft.harness.chat.day.run.PHASES", phases)
+    monkeypatch.setattr("telegraft.harness.chat.day.clients.PHASES", phases)
     monkeypatch.setattr(Maintenance, "wait_until_healthy", done)
     said: list[str] = []
     monkeypatch.setattr(Display, "phase", lambda self, view: said.append(view.phase))
-    params = DayParams(seed=1)
-    schedule = draw_schedule(params)
-    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    run.folder.history.touch()
-    cluster = prepare_day(tmp_path, "day")
-    await run.inject_faults(cluster, Observer(cluster, run.recorder))
+    run = idle_run(DayParams(seed=1), tmp_path)
+    run.use(prepare_day(tmp_path, "day"))
+    await run.faults.execute()
     assert said == ["phase 1 of 3: a", "phase 2 of 3: b", "phase 3 of 3: c"]
     assert run.findings(HistoryCheck("valid", "all is explained")).faults == {"restart": 2}
 

@@ -7,10 +7,10 @@ from typing import get_args
 import pytest
 import trio
 
+from telegraft.harness.chat.checks import coverage_rows
 from telegraft.harness.chat.replay import specified_log
 from telegraft.harness.chat.replay.coverage import OF_PUSH_SENDER
 from telegraft.harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
-from telegraft.harness.chat.run import coverage_rows
 from telegraft.harness.chat.workloads.api_calls import ALL_CALLS
 from telegraft.harness.chat.workloads.client_calls import PASSWORD
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios

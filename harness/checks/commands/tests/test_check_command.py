@@ -1,21 +1,30 @@
 """Each answer of ``check`` is a function of the time and the node, and gives its status, stdout and stderr."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
 from telegraft.harness.checks.commands.check_command import CALM_S, CheckCommand, Complaint
-from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.checks.tests.support import (
+    FAULT,
+    VALID,
+    check_of,
+    cluster_of,
+    keys_in,
+    merged,
+    outcome,
+    record,
+)
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.tests.test_log_errors import UNCAUGHT
 from telegraft.harness.faults.nemesis import RECOVERY_S
 from telegraft.harness.report.check_section import check_section
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.service.tests.test_commands import BOTH, adapter
 from telegraft.harness.systems.system import NotDone
-from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 
@@ -51,14 +60,11 @@ def prepared(tmp_path):
         check = check_of(CheckCommand, cluster_of(4), adapter(tmp_path, f"{BOTH}patience_s = 20\n{more}")())
         for node in check.cluster.nodes.values():
             node.starts = 1
-        check.run.time_scale = 1
-        check.run.display = Mock()
         check.system.is_healthy = AsyncMock()
-        check.context.end_faults = Mock()
         record(check, tmp_path, [FAULT])
         check.run.recorder.now_ns = lambda: round((1 + trio.current_time()) * 1e9)
         answering(check, before)
-        await check.before_workload(1, None)
+        await check.before_workload()
         return check
 
     return prepared
@@ -126,7 +132,7 @@ async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clo
             case "unhealthy":
                 check.system.is_healthy.side_effect = NotDone()
             case "backlog":
-                check.context.shortfall = Shortfall(20, was_gaining=True)
+                set_course(check.run, shortfall=Shortfall(20, was_gaining=True))
         return ROWS
 
     answering(check, answer)
@@ -149,19 +155,25 @@ async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clo
 )
 async def test_under_load_a_failure_is_a_doubt_and_output_a_violation(prepared, autojump_clock, answer, expected):
     check = await prepared("check_always = true")
-    await run_under_load(check, answer)
+    cause = await run_under_load(check, answer)
     assert outcome(check, VALID) == expected
-    assert check.context.end_faults.called == (expected == "invalid")
+    assert cause == ("failed-check" if expected == "invalid" else None)
 
 
 async def run_under_load(check, answer, fault_s=(), duration_s=5.1, afterwards=PASS):
-    """The times of ``answer`` and of the fault count from the start of the workload."""
+    """The times of ``answer`` and of the fault count from the start of the workload. Return why the faults end."""
+    cause = None
+
+    async def watch():
+        nonlocal cause
+        cause = await check.during_workload()
+
     nemesis = check.run.nemesis = SimpleNamespace(started={}, active={})
     began_s = trio.current_time()
     answering(check, answer)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(check.during_workload)
-        await check.before_faults()
+        nursery.start_soon(watch)
+        await check.before_faults(None)
         if fault_s:
             await trio.sleep_until(began_s + fault_s[0])
             nemesis.started["kill"] = nemesis.active[0] = "kill"
@@ -170,6 +182,7 @@ async def run_under_load(check, answer, fault_s=(), duration_s=5.1, afterwards=P
         await trio.sleep_until(began_s + duration_s)
         answering(check, afterwards)
         await check.after_final_reads()
+    return cause
 
 
 @pytest.mark.parametrize(
@@ -268,7 +281,7 @@ async def test_only_real_faults_wait_for_those_calls(prepared, autojump_clock, f
     check = await prepared("check_always = true")
     check.params = check.params.model_copy(update={"faults": faults, "nodes": nodes})
     began_s = trio.current_time()
-    await check.before_faults()
+    await check.before_faults(None)
     assert trio.current_time() - began_s == (CALM_S if waits else 0)
 
 
@@ -293,8 +306,7 @@ async def test_first_failure_after_the_workload_counts_too(prepared, autojump_cl
 async def test_failed_calls_are_logged_and_the_first_is_shown(prepared, autojump_clock, caplog):
     check = await prepared("check_always = true")
     await run_under_load(check, lambda at_s, node: (1, f"total {at_s}", "") if 2 < at_s < 3.2 else PASS)
-    keys = SystemKeys()
-    check.describe(merged(check, VALID), keys)
+    keys = keys_in(merged(check, VALID))
     assert (keys.check.stdout, keys.check.status) == (["total 2.5"], 1)
     assert keys.check.passed_ns < keys.check.failed_ns
     assert [record.getMessage().split()[-1] for record in caplog.records] == ["2.5", "3.0"]
@@ -329,7 +341,7 @@ async def test_output_during_a_power_loss_of_its_node_does_not_count(prepared, a
     for node in check.cluster.nodes.values():
         node.state = "down"
     answering(check, ROWS)
-    await check.before_faults()
+    await check.before_faults(None)
     with trio.move_on_after(5):
         await check.during_workload()
     assert check.verdict == "unknown"
@@ -342,8 +354,7 @@ async def test_violation_has_both_streams_and_its_faults(prepared, autojump_cloc
     [found] = merged(check, VALID).violations
     assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
     assert found.faults == ["pause node 1"]
-    keys = SystemKeys()
-    check.describe(merged(check, VALID), keys)
+    keys = keys_in(merged(check, VALID))
     assert keys.check.verdict == "invalid"
 
 

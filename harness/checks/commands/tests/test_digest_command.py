@@ -6,15 +6,24 @@ import pytest
 import trio
 
 from telegraft.harness.checks.commands.digest_command import DigestCommand
-from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.checks.tests.support import (
+    FAULT,
+    VALID,
+    check_of,
+    clients_of,
+    cluster_of,
+    keys_in,
+    merged,
+    outcome,
+    record,
+)
 from telegraft.harness.faults.action_log import ActionLog
 from telegraft.harness.report.digest_section import digest_section
 from telegraft.harness.report.scope import DIGESTS, scope_of_checks
 from telegraft.harness.systems.service.tests.test_commands import adapter
 from telegraft.harness.systems.system import NotDone
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 from telegraft.harness.verdict.result import Result
-from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH
 from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
@@ -55,13 +64,12 @@ def prepared(tmp_path):
         check = check_of(DigestCommand, cluster_of(), system)
         check.cluster.sites = dict(list(check.cluster.sites.items())[:nodes])
         check.cluster.serving = set(check.cluster.sites)
-        check.run.display = Mock()
         check.system.is_healthy = AsyncMock()
         record(check, tmp_path, [FAULT])
         (tmp_path / "nodes").mkdir(exist_ok=True)
         check.run.recorder.now_ns = lambda: round((1 + trio.current_time()) * 1e9)
         answering(check, before)
-        await check.before_workload(1, None)
+        await check.before_workload()
         return check
 
     return prepared
@@ -76,9 +84,7 @@ async def compared(check, answer):
 
 def result_of(check):
     findings = merged(check, VALID)
-    keys = SystemKeys()
-    check.describe(findings, keys)
-    return Result(verdict="unknown", not_checked=findings.not_checked, **keys.record())
+    return Result(verdict="unknown", not_checked=findings.not_checked, **keys_in(findings).record())
 
 
 @pytest.mark.parametrize(
@@ -161,7 +167,9 @@ async def test_only_an_equal_digest_of_data_shows_that_a_member_has_its_copy(
     check.run.actions = ActionLog(without_copy={1, 3})
     check.cluster.nodes[1].may_exit = True  # so it is not compared
     answering(check, answer)
-    assert await check.context.wait_until_equal() == are_equal
+    clients = clients_of(check.run, check.system)
+    clients._list = clients._list._replace(digest=check)
+    assert await clients._wait_until_equal() == are_equal
     assert check.run.actions.without_copy == without_copy
 
 

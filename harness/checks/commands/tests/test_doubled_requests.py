@@ -5,29 +5,35 @@ from types import SimpleNamespace
 
 import pytest
 
+from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.doubled_requests import DoubledRequests
 from telegraft.harness.checks.request_copier import Copy, Route
-from telegraft.harness.checks.tests.support import VALID, check_of, merged, outcome, service
+from telegraft.harness.checks.tests.support import (
+    VALID,
+    beside,
+    check_of,
+    merged,
+    outcome,
+    service,
+)
 from telegraft.harness.report.tests.records import sentences
-from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.remarks import HARNESS_RUN
-from telegraft.harness.verdict.result_keys import CheckOutcome, SystemKeys
+from telegraft.harness.verdict.result_keys import CheckOutcome
 
 
 def check_with(tmp_path, *copies):
     check = check_of(DoubledRequests, system=service(tmp_path))
     routes = {"POST /signup": Route(), "POST /cards/*": Route(statuses=Counter(copy.status for copy in copies))}
-    check.context.copier = SimpleNamespace(copies=copies, sent=len(copies), routes=routes, obstacle=lambda: "TLS")
-    check.context.copier.missed_traffic = []
-    check.context.copier.ignored_traffic = []
+    check.copier = SimpleNamespace(copies=copies, sent=len(copies), routes=routes, obstacle=lambda: "TLS")
+    check.copier.missed_traffic = []
+    check.copier.ignored_traffic = []
     return check
 
 
 def hints_of(check, verdict):
-    findings = Findings(VALID, {}, {}, 0)
-    keys = SystemKeys(check=CheckOutcome(verdict=verdict, passed_ns=10, failed_ns=20, stdout=["paid twice|c17|2"]))
-    check.describe(findings, keys)
-    return findings.hints
+    told = CheckOutcome(verdict=verdict, passed_ns=10, failed_ns=20, stdout=["paid twice|c17|2"])
+    beside(check, CheckCommand).outcome = lambda findings: told
+    return merged(check, VALID).hints
 
 
 def copy(card, status="200", began_ns=15):
@@ -45,11 +51,11 @@ def test_run_that_copied_nothing_is_unknown_once_it_has_tried(tmp_path, copies, 
 def test_missed_traffic_is_a_doubt_and_ignored_traffic_is_only_named(tmp_path):
     check = check_with(tmp_path, copy(1))
     check.run.recorder.ledger.start("double-request", "")
-    check.context.copier.ignored_traffic = ["WebSocket messages"]
+    check.copier.ignored_traffic = ["WebSocket messages"]
     assert outcome(check, VALID) == "valid"
     assert merged(check, VALID).not_checked == ["copies of WebSocket messages"]
 
-    check.context.copier.missed_traffic = ["HTTP/2"]
+    check.copier.missed_traffic = ["HTTP/2"]
     assert outcome(check, VALID) == "unknown requests-not-copied"
     assert "HTTP/2" in sentences(merged(check, VALID).doubts)[0]
 

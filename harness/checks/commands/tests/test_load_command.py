@@ -1,13 +1,14 @@
 """The check of ``load``, with stand-ins for its calls and for the links to three instances."""
 
-from contextlib import ExitStack
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
 
 from telegraft.harness.checks.commands.load_command import Balancer, LoadCommand, TrafficWatcher
-from telegraft.harness.checks.tests.support import VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.checks.tests.support import VALID, check_of, clients_of, cluster_of, outcome, record
 from telegraft.harness.cluster.network.proxy import Direction
 from telegraft.harness.systems.service.tests.test_commands import BOTH, adapter
 from telegraft.harness.workloads.recorded_calls import Completion
@@ -74,9 +75,11 @@ def test_load_must_reach_each_instance_that_is_no_replica(prepared, reached, pee
 @pytest.mark.parametrize(("status", "expected"), [(200, "valid"), (404, "unknown only-error-responses")])
 async def test_load_must_get_more_than_errors(prepared, link, status, expected):
     check = prepared()
-    with ExitStack() as taps:
-        await check.before_workload(1, taps)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(check.during_workload)
+        await wait_all_tasks_blocked()
         link.taps[Direction.BACKWARD](link, b"HTTP/1.1 %d Reason\r\n\r\n" % status)
+        nursery.cancel_scope.cancel()
     assert outcome(check, VALID) == expected
 
 
@@ -85,13 +88,14 @@ async def test_load_must_get_more_than_errors(prepared, link, status, expected):
 )
 async def test_load_that_never_works_alone_ends_the_run(prepared, autojump_clock, model, works, ends):
     check = prepared(model, calls=[SUCCESS] if works else [])
-    await check.before_clients(AsyncMock())
-    assert check.context.ends_early == ends
-    assert merged(check, VALID).has_ended_early == ends
+    clients = clients_of(check.run, check.system)
+    clients._list = clients._list._replace(checks=[check])
+    clients._create_workload = Mock()
+    clients.workload = AsyncMock()
+    assert await clients.begin() != ends
+    assert check.run.course.has_ended_early == ends
     assert check.run.recorder.counted_successes == 0
 
 
-def test_early_end_of_another_workload_is_left_to_its_control(prepared):
-    check = prepared("set")
-    check.context.ends_early = True
-    assert not merged(check, VALID).has_ended_early
+async def test_early_end_of_another_workload_is_left_to_its_control(prepared):
+    assert await prepared("set").before_clients(AsyncMock()) is None

@@ -10,7 +10,7 @@ import zlib
 from collections import Counter
 from itertools import combinations, count, permutations, product
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -19,11 +19,19 @@ from telegraft.harness.checks.commands import digest_calls
 from telegraft.harness.checks.commands.differences import BLOCK_BYTES, BYTES_AFTER, BYTES_BEFORE, differences
 from telegraft.harness.checks.commands.digest_calls import DigestCall, End, Sample, compare
 from telegraft.harness.checks.commands.digest_command import DigestCommand
-from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.checks.tests.support import (
+    FAULT,
+    VALID,
+    check_of,
+    cluster_of,
+    keys_in,
+    merged,
+    outcome,
+    record,
+)
 from telegraft.harness.systems.service.commands import KEPT_BYTES, SHOWN_COLUMNS, SHOWN_LINES, Output
 from telegraft.harness.systems.service.tests.test_commands import adapter
 from telegraft.harness.systems.system import NotDone
-from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 
 pytestmark = pytest.mark.long
@@ -329,7 +337,6 @@ def check_with(tmp_path):
         check = check_of(DigestCommand, cluster_of(size + 1), kind())
         check.cluster.sites = {node: SimpleNamespace(node=node) for node in range(1, size + 1)}
         check.cluster.serving = set(check.cluster.nodes)
-        check.run.display = Mock()
         check.system.is_healthy = AsyncMock()
         record(check, tmp_path, [FAULT])
         return check
@@ -350,7 +357,7 @@ async def test_any_member_that_differs_or_fails_before_the_workload_ends_the_run
         answers = dict.fromkeys(check.cluster.sites, lambda at_s: b"same") | {odd: lambda at_s, answer=answer: answer}
         answer_with(check, answers, rng)
         with pytest.raises(SetUpFailed, match=f"node {odd}"):
-            await check.before_workload(1, None)
+            await check.before_workload()
 
 
 async def test_verdict_follows_from_the_members_that_no_fault_has_excused(check_with, tmp_path, autojump_clock):
@@ -361,7 +368,7 @@ async def test_verdict_follows_from_the_members_that_no_fault_has_excused(check_
         check = check_with(len(kinds))
         initial = rng.choice([b"empty", b"empty", b"empty", finals[1]])
         answer_with(check, dict.fromkeys(kinds, lambda at_s, initial=initial: initial), rng)
-        await check.before_workload(1, None)
+        await check.before_workload()
 
         excused = set(rng.choices([*kinds], k=rng.choice([0, 0, 1, 2])))
         for node in excused:
@@ -391,9 +398,7 @@ async def test_verdict_follows_from_the_members_that_no_fault_has_excused(check_
 
         findings = merged(check, VALID)
         assert bool(findings.not_checked) == (bool(excused) or len(members) < 2)
-        keys = SystemKeys()
-        check.describe(findings, keys)
-        assert keys.digest.verdict == (expected.split()[0] if len(members) > 1 else None)
+        assert keys_in(findings).digest.verdict == (expected.split()[0] if len(members) > 1 else None)
         if expected == "invalid":
             [violation] = findings.violations
             assert (violation.node, [*violation.outputs]) == (lone_dissenter(finals), members)

@@ -9,6 +9,7 @@ from telegraft.harness.checks.tests.support import (
     check_of,
     cluster_of,
     outcome,
+    service,
     share_file,
 )
 from telegraft.harness.systems.service.tests.test_protocol import checked, finished
@@ -29,6 +30,6 @@ def test_step_that_follows_a_fault_is_not_excused(tmp_path, actions, verdict):
     assert outcome(finished(result), VALID, *files.judge(VALID)).split()[0] == verdict
 
 
-def test_undecided_steps_are_a_doubt_only_with_a_protocol():
-    assert outcome(check_of(Steps), VALID) == "valid"
+def test_undecided_steps_are_a_doubt_only_with_a_protocol(tmp_path):
+    assert outcome(check_of(Steps, system=service(tmp_path)), VALID) == "valid"
     assert outcome(finished(StepCheck("unknown", "why")), VALID) == "unknown steps-undecided"

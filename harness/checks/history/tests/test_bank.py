@@ -39,13 +39,13 @@ def test_bank_is_paged_if_new_accounts_only_replace_others(tmp_path, is_toml, la
 async def test_two_accounts_and_a_balance_of_one_are_the_least(unusable, autojump_clock):
     check = check_of(Bank, cluster_of(), MemoryStore("bank-total"))
     check.system.balances = {"a": 1, "total": 0}  # an account may have any name
-    await check.before_workload(1, None)
+    await check.before_workload()
     check.system.balances = unusable
     with pytest.raises(SetUpFailed):
-        await check.before_workload(1, None)
+        await check.before_workload()
 
 
 async def test_all_nodes_must_show_the_same_accounts(autojump_clock):
     system = MemoryStore("bank-total", lambda *call: {"a": 1, "b": system.asked[-1] // 3})
     with pytest.raises(SetUpFailed, match="at node 3"):
-        await check_of(Bank, cluster_of(), system).before_workload(1, None)
+        await check_of(Bank, cluster_of(), system).before_workload()

@@ -10,7 +10,17 @@ from telegraft.harness.checks.history import fail_fast
 from telegraft.harness.checks.history.fail_fast import EVIDENCE_CALLS, FailFast
 from telegraft.harness.checks.history.paged_reads import PagedReads
 from telegraft.harness.checks.setup.control import EVIDENCE
-from telegraft.harness.checks.tests.support import VALID, check_of, invalid, merged, outcome, service
+from telegraft.harness.checks.tests.support import (
+    VALID,
+    beside,
+    check_of,
+    invalid,
+    merged,
+    outcome,
+    service,
+)
+from telegraft.harness.run.fault_phase import FaultPhase
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.workloads.recorded_calls import Completion
 
@@ -31,27 +41,27 @@ def new_check(system=None, **params):
 
 async def ended_after_s(check, calls_per_s=1000, *, meanwhile=None):
     """Run faults of a minute, and return when the check ended them, or None."""
-    context = check.context
     recorder = check.run.recorder
+    phase = FaultPhase(check.run, None, [check], is_replay=False)
+
+    async def watch():
+        if cause := await check.during_workload():
+            phase.end(cause)
+
     began_s = trio.current_time()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(check.during_workload)
-        with trio.move_on_after(60) as faults:
-
-            def end_faults():
-                context.has_ended_faults = True
-                faults.cancel()
-
-            context.end_faults = end_faults
-            await check.before_faults()
+        nursery.start_soon(watch)
+        with trio.move_on_after(60) as phase._limit:
+            await check.before_faults(None)
             if meanwhile:
                 nursery.start_soon(meanwhile)
             while True:
                 await trio.sleep(1)
                 recorder.tallies["read"] = SimpleNamespace(completed=recorder.operations_completed + calls_per_s)
+        phase._limit = None
         ended_s = trio.current_time()
-        await check.after_faults()
-    return ended_s - began_s if context.has_ended_faults else None
+        await check.after_faults(None)
+    return ended_s - began_s if check.run.course.faults_end else None
 
 
 @pytest.mark.parametrize(
@@ -61,7 +71,7 @@ async def test_faults_end_once_other_checks_have_had_their_evidence(autojump_clo
     check = new_check()
     assert await ended_after_s(check, calls_per_s) == pytest.approx(expected_s, abs=0.2)
     [hint] = merged(check, invalid()).hints
-    assert (hint.left_out, hint.planned, check.context.has_failed_fast) == (3, 5, True)
+    assert (hint.left_out, hint.planned, check.run.course.faults_end) == (3, 5, "fail-fast")
 
 
 async def test_violation_that_the_whole_check_does_not_confirm_is_never_valid(autojump_clock, follower):
@@ -74,7 +84,7 @@ async def test_without_the_option_nothing_is_followed_or_said(autojump_clock, fo
     check = new_check(fail_fast=False)
     assert await ended_after_s(check) is None
     follower.assert_not_called()
-    check.context.has_ended_faults = True  # as by `check_always`
+    set_course(check.run, faults_end="failed-check")  # as by `check_always`
     assert (outcome(check, VALID), merged(check, VALID).hints) == ("valid", [])
 
 
@@ -118,7 +128,8 @@ async def test_wrong_read_may_be_a_page_until_a_larger_one_comes(
     follower.return_value = invalid(anomaly, core=[0])
     check = new_check(model="set")
     store = SimpleNamespace(call=AsyncMock())
-    caller = check.context.need(PagedReads).watching(store, ["read"])
+    check._pages = beside(check, PagedReads)
+    caller = check._pages.watching(store, ["read"])
 
     async def read(process, size):
         check.run.recorder.invoke(process, "watch", {})

@@ -10,6 +10,7 @@ from telegraft.harness.checks.tests.support import (
     merged,
     outcome,
 )
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.workloads.add_backlog import Shortfall
 
@@ -18,8 +19,8 @@ def waited(waited_s=30, gaining=False, total=False, finished=True, model="eventu
     """The worker has exchanged no data."""
     check = check_of(LateUpdates, cluster_of(4), Table(model), tiers={"worker": 1})
     vars(check.cluster.nodes[4]).update(worker)
-    check.context.has_read_everything = finished
-    check.context.shortfall = Shortfall(waited_s, gaining, total)
+    set_course(check.run, has_read_everything=finished)
+    set_course(check.run, shortfall=Shortfall(waited_s, gaining, total))
     return check
 
 

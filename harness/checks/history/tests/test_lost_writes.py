@@ -9,14 +9,18 @@ from telegraft.harness.checks.history.late_updates import LateUpdates
 from telegraft.harness.checks.history.lost_writes import Losses, _episodes, lost_writes
 from telegraft.harness.checks.tests.support import (
     VALID,
+    beside,
     check_of,
     invalid,
     merged,
+    params_of,
     record,
 )
 from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.result import Result
+from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorder import Recorder
 
 
@@ -48,7 +52,8 @@ def test_episode_ends_after_two_seconds_or_at_another_node(later_s, node, episod
 @pytest.mark.parametrize("unsettled", ["", "the reads were still gaining"])
 def test_writes_that_may_still_arrive_are_not_counted(tmp_path, unsettled):
     check = check_of(Losses, system=Table("eventual-set"))
-    check.context.need(LateUpdates).unsettled = unsettled
+    set_course(check.run, has_read_everything=True, shortfall=Shortfall(0, was_gaining=bool(unsettled)))
+    assert beside(check, LateUpdates).unsettled == unsettled
     record(check, tmp_path, [("add", "a", 1, None), ("read", "a", None, [])])
     assert bool(merged(check, invalid()).violations) != bool(unsettled)
 
@@ -125,6 +130,6 @@ def test_old_element_of_a_queue_may_be_lost_in_any_later_kill(tmp_path):
 def test_shrinking_begins_with_the_blamed_kill(tmp_path):
     write_history(tmp_path, "a+1 K1 a=1 K2 K3 a=")
     schedule = tuple(plan("kill", "one", index=index) for index in range(3))
-    params = check_of(Losses).params.model_copy(update={"schedule": schedule})
+    params = params_of().model_copy(update={"schedule": schedule})
     outcome = SimpleNamespace(folder=tmp_path, result=Result.model_construct(core=[0], faults_at_loss=["K2"]))
     assert next(suspects(params, read_timeline(params, outcome))) == [schedule[1]]

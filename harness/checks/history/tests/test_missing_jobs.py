@@ -12,12 +12,19 @@ from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.shrink import RunShrinker
 from telegraft.harness.campaign.real.suspects import read_timeline
 from telegraft.harness.checks.history.lost_writes import Losses
-from telegraft.harness.checks.tests.support import check_of, cluster_of, invalid
+from telegraft.harness.checks.tests.support import (
+    check_of,
+    cluster_of,
+    invalid,
+)
 from telegraft.harness.faults.tests.support import plan, system
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.summary import headline_text
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
-from telegraft.harness.verdict.decide import Findings, result_of
+from telegraft.harness.verdict.decide import result_of
+from telegraft.harness.verdict.findings import Findings
+from telegraft.harness.verdict.merge import explained
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorder import Recorder
@@ -67,13 +74,13 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
     is_counter = model == "eventual-counter"
     cluster = cluster_of(5, reply_bytes=lambda: Counter([(1, 4), (5, 4)]))
     check = check_of(Losses, cluster, Table(model), tiers={"broker": 1, "shipper": 1})
-    check.context.shortfall = Shortfall(60, False)
+    set_course(check.run, has_read_everything=True, shortfall=Shortfall(60, False))
     check.run.folder = SimpleNamespace(history=folder / "history.jsonl")
     with check.run.folder.history.open("wb") as stream:
         write_history(stream, steps, is_counter)
 
     findings = Findings(invalid(anomaly or ("undercount" if is_counter else "lost-write")), {}, {}, 0)
-    check.describe(findings, findings.system_keys)
+    findings = explained(findings, list(check.explain(findings)))
     return result_of(check.params, findings, run_dir="run", replay="", duration_s=1)
 
 

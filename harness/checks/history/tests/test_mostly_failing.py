@@ -6,7 +6,12 @@ import pytest
 import trio
 
 from telegraft.harness.checks.history.mostly_failing import MostlyFailing
-from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of
+from telegraft.harness.checks.tests.support import (
+    VALID,
+    MemoryStore,
+    check_of,
+)
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.system import Aborted, NotConnected, NotDone, UnknownOutcome
 from telegraft.harness.systems.tests.scripted_system import SITES
@@ -25,7 +30,7 @@ async def doubts_of(script, f="write", node=None, workload=None, **params):
     """``t`` times out, ``n`` answers no, and ``$`` ends the workload. A fault strikes during ``s`` and ``f``."""
     system = MemoryStore()
     check = check_of(MostlyFailing, system=system, **params)
-    check.context.workload = workload or system.workload()
+    set_course(check.run, workload=workload or system.workload())
     recorder = check.run.recorder
     caller = RecordedCaller(check.watching(SystemCaller(system, SITES, 0), ()), recorder, 0)
 
@@ -42,7 +47,7 @@ async def doubts_of(script, f="write", node=None, workload=None, **params):
         if letter in "|i":
             recorder.ledger.start("kill" if letter == "|" else "crash-images", "")
         elif letter == "$":
-            check.context.recovery_index = recorder.records
+            set_course(check.run, recovery_index=recorder.records)
         else:
             await caller.call(f, {"key": "k"}, node=node, timeout_s=1)
     return list(check.judge(VALID))

@@ -1,13 +1,13 @@
 """A crash that takes back a value which was read but never acknowledged has an anomaly of its own."""
 
-from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
-from telegraft.harness.checks.check import Check
-from telegraft.harness.checks.tests.support import check_of
+from telegraft.harness.checks.tests.support import (
+    params_of,
+)
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.workloads.recorder import Recorder
@@ -51,14 +51,12 @@ def write_history(path, model, steps):
 )
 async def test_value_that_was_only_read_is_no_lost_write(tmp_path, model, steps, is_non_durable):
     system = Table(model)
-    params = check_of(Check, system=system, checker={"model": model, "partition_by": "key"}).params
-    run = idle_run(SystemRun, params, tmp_path)
-    run.system = system
-    run._check_context.checks = {}
-    write_history(run.folder.history, model, steps)
-    run._check_context.history_check = partial(check_history, run.folder.history, 60, model, "key")()
+    run = idle_run(params_of(system, checker={"model": model, "partition_by": "key"}), tmp_path, adapter=system)
+    history = run.state.folder.history
+    write_history(history, model, steps)
+    run.clients.check_history = AsyncMock(return_value=check_history(history, 60, model, "key"))
 
-    check = await run.check()
+    check = await run.check_history()
     assert check.verdict == "invalid"
     assert (check.violations == {"non-durable-read": 1}) == is_non_durable
     assert ("the value 10 was read" in check.reason) == is_non_durable

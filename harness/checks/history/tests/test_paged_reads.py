@@ -9,6 +9,7 @@ from telegraft.harness.checks.setup.tests.test_control import controlled
 from telegraft.harness.checks.tests.support import (
     VALID,
     MemoryStore,
+    beside,
     invalid,
     outcome,
 )
@@ -44,8 +45,8 @@ def test_sets_are_paged_only_if_all_stop_at_one_size(tmp_path, added, read, size
 async def test_pages_fail_the_control_and_excuse_only_losses(tmp_path, autojump_clock):
     system = MemoryStore("set", lambda apply, *call: (reply := apply(*call)) and reply[:10])
     control, result = await controlled(tmp_path, system, first_updates=True)
-    check = control.context.need(PagedReads)
-    assert control.context.ends_early
+    check = beside(control, PagedReads)
+    assert control.run.course.has_ended_early
     assert outcome(check, result) == outcome(check, invalid(follows_fault=True)) == "unknown reads-paged"
     for anomaly in ("phantom", "duplicate-element", "duplicate-delivery", "overcount"):
         assert outcome(check, invalid(anomaly)) == "invalid reads-paged"

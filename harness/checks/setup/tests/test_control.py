@@ -2,28 +2,30 @@
 
 import json
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, patch
 
 import pytest
 import trio
 
 from telegraft.harness.checks.setup.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
+from telegraft.harness.checks.setup.crash_loops import CrashLoops
+from telegraft.harness.checks.setup.initial_data import EmptyKeys
 from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.tests.support import (
     VALID,
     MemoryStore,
-    check_of,
+    beside,
+    clients_of,
     cluster_of,
     invalid,
     merged,
     outcome,
+    params_of,
     record,
+    state_of,
 )
-from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_runs.check_list import checks_of
-from telegraft.harness.system_runs.system_run import SystemRun
+from telegraft.harness.run.tests.conclusion import check_in, idle_run, set_course
 from telegraft.harness.systems import NotDone
-from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.tests.line_store import Store
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.verdict.checker_process import check_history
@@ -33,30 +35,36 @@ from telegraft.harness.workloads.keyed_workload import KeyedWorkload
 from telegraft.harness.workloads.recorder import Recorder
 
 
-async def controlled(folder, system, leader=None, options=(), first_updates=False, **params):
+async def controlled(folder, system, leader=None, initial=None, first_updates=False, **params):
     """Return the check after its calls, and the checker's result. By default, only the lone client makes calls."""
     workload = system.workload()
     checker = {"model": workload.model, "partition_by": workload.partition_by}
-    check = check_of(Control, cluster_of(), system, checker=checker, **params)
-    check.run.observer = SimpleNamespace(leader=lambda: leader)
-    check.context.check_options.update(options)
-    history = record(check, folder)
-    clients = KeyedWorkload(
-        check.params, check.run.recorder, lambda lane: SystemCaller(system, SITES, lane, workload.reads), workload
-    )
-    check.clients = clients
-    if not first_updates:
-        clients.run_first_updates = AsyncMock()
-    await check.before_clients(clients)
+    run = state_of(params_of(system, checker=checker, **params), cluster_of())
+    run.observer = SimpleNamespace(leader=lambda: leader)
+    history = record(SimpleNamespace(run=run), folder)
+    clients = clients_of(run, system)
+    updates = KeyedWorkload.run_first_updates if first_updates else AsyncMock()
+    with patch.object(KeyedWorkload, "run_first_updates", updates), patch.object(EmptyKeys, "initial", initial):
+        if not await clients.begin():
+            await clients.final_reads()
+
+    check = check_in(clients, Control)
+    check.clients = clients.workload
     return check, check_history(history, 60, **checker)
+
+
+def run_after(check, folder):
+    """Return a whole run that has the calls of this check."""
+    run = idle_run(check.params, folder, adapter=check.system)
+    run.state.recorder = check.run.recorder
+    return run
 
 
 @pytest.mark.parametrize("model", [model for model in WORKLOADS if not model.startswith("eventual")])
 async def test_correct_store_passes_with_one_call_at_a_time_through_one_node(tmp_path, autojump_clock, model):
     system = MemoryStore(model)
     check, history = await controlled(tmp_path, system)
-    assert Control in checks_of(system)
-    assert (check.context.ends_early, history.verdict, set(system.asked)) == (False, "valid", {1})
+    assert (check.run.course.has_ended_early, history.verdict, set(system.asked)) == (False, "valid", {1})
     types = [json.loads(line)["type"] for line in check.run.folder.history.read_text().splitlines()]
     assert types == ["invoke", "ok"] * len(system.asked)
     assert merged(check, invalid()).history_check.reason == "why"
@@ -65,7 +73,7 @@ async def test_correct_store_passes_with_one_call_at_a_time_through_one_node(tmp
 @pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
 async def test_eventual_workload_has_no_control(tmp_path, autojump_clock, model):
     check, _ = await controlled(tmp_path, MemoryStore(model))
-    assert (check.system.asked, check.context.ends_early) == ([], False)
+    assert (check.system.asked, check.run.course.has_ended_early) == ([], False)
 
 
 def only_prepared_keys(apply, f, key, value):
@@ -78,7 +86,7 @@ def only_prepared_keys(apply, f, key, value):
 @pytest.mark.parametrize("model", ["register", "set", "counter", "unordered-queue", "list-append"])
 async def test_store_that_ignores_unknown_keys_passes_on_those_of_the_workload(tmp_path, autojump_clock, model):
     check, history = await controlled(tmp_path, MemoryStore(model, only_prepared_keys, 0.1), first_updates=True)
-    assert (check.context.ends_early, history.verdict) == (False, "valid")
+    assert (check.run.course.has_ended_early, history.verdict) == (False, "valid")
 
 
 @pytest.mark.parametrize("lost", [1, 2])
@@ -88,7 +96,7 @@ async def test_lost_first_updates_count_if_a_later_one_shows(tmp_path, autojump_
 
     system = MemoryStore(flaw=lose_first, delay_s=0.25)
     check, _ = await controlled(tmp_path, system)
-    assert check.context.ends_early
+    assert check.run.course.has_ended_early
 
 
 MISTAKES = {
@@ -115,10 +123,10 @@ MISTAKES = {
 async def test_mistake_ends_the_run_and_keeps_its_doubt(tmp_path, autojump_clock, mistake):
     model, flaw, expected = MISTAKES[mistake]
     check, _ = await controlled(tmp_path, MemoryStore(model, flaw), first_updates=True)
-    history = check.context.history_check
-    assert check.context.ends_early
+    history = check.history
+    assert check.run.course.has_ended_early
     assert min(history.core) >= check._first_index > 0
-    assert outcome(check, history, *check.context.need(WrittenValues).judge(history)) == expected
+    assert outcome(check, history, *beside(check, WrittenValues).judge(history)) == expected
 
 
 @pytest.mark.long
@@ -131,7 +139,7 @@ async def test_late_worker_fails_with_both_causes_and_its_adds_are_read_in_the_e
         return [job for due_s, of_key, job in jobs if of_key == key and due_s < trio.current_time()]
 
     check, history = await controlled(tmp_path, MemoryStore("set", worker), leader=2)
-    assert (check.context.ends_early, set(check.system.asked)) == (True, {2})
+    assert (check.run.course.has_ended_early, set(check.system.asked)) == (True, {2})
     reason = merged(check, history).history_check.reason
     assert all(words in reason for words in ("No fault and no concurrency", "node 2", "the adapter", "a real bug"))
     assert reason.endswith("use the model eventual-set")
@@ -153,7 +161,7 @@ class StaleReplicas(MemoryStore):
 @pytest.mark.parametrize("kind", [Racing, StaleReplicas])
 async def test_bug_that_needs_a_second_client_or_node_passes(tmp_path, autojump_clock, kind):
     check, history = await controlled(tmp_path, kind("counter"))
-    assert (check.context.ends_early, history.verdict) == (False, "valid")
+    assert (check.run.course.has_ended_early, history.verdict) == (False, "valid")
 
 
 class LateTable(MemoryStore):
@@ -179,7 +187,7 @@ class LateTable(MemoryStore):
 @pytest.mark.parametrize("kind", [MemoryStore, LateTable])
 async def test_race_in_a_set_up_is_found_but_not_blamed_on_the_control(tmp_path, autojump_clock, model, kind):
     check, _ = await controlled(tmp_path, kind(model, delay_s=0.01), first_updates=True)
-    assert not check.context.ends_early
+    assert not check.run.course.has_ended_early
     assert check.run.recorder.uncounted.total() > check._first_index / 2 + 60
 
     assert await check.clients.read_everything() == ""
@@ -231,11 +239,9 @@ async def test_clients_with_a_low_rate_do_not_delay_the_control(tmp_path, autoju
 
 
 async def test_run_reports_the_violation_of_its_failed_control(tmp_path):
-    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
-    run.system = MemoryStore()
-    run._check_context.checks = {}
-    run._check_context.history_check = invalid()
-    assert await run.check() is run._check_context.history_check
+    run = idle_run(params_of(), tmp_path, adapter=MemoryStore())
+    history = check_in(run, Control).history = invalid()
+    assert await run.check_history() is history
 
 
 async def test_no_call_follows_an_update_of_unknown_outcome(tmp_path, autojump_clock):
@@ -247,7 +253,7 @@ async def test_no_call_follows_an_update_of_unknown_outcome(tmp_path, autojump_c
             raise ConnectionResetError
 
     check, _ = await controlled(tmp_path, MemoryStore(flaw=reset))
-    assert (check.context.ends_early, calls[calls.index("write") :]) == (False, ["write"])
+    assert (check.run.course.has_ended_early, calls[calls.index("write") :]) == (False, ["write"])
 
 
 @pytest.mark.parametrize(("failures", "calls"), [(4, 126), (5, 5)])
@@ -259,7 +265,7 @@ async def test_five_failures_in_a_row_end_the_control_but_not_the_run(tmp_path, 
 
     system = MemoryStore(flaw=refuse)
     check, _ = await controlled(tmp_path, system)
-    assert (check.context.ends_early, len(system.asked)) == (False, calls)
+    assert (check.run.course.has_ended_early, len(system.asked)) == (False, calls)
 
 
 async def test_slow_store_gets_three_seconds(tmp_path, autojump_clock):
@@ -269,42 +275,36 @@ async def test_slow_store_gets_three_seconds(tmp_path, autojump_clock):
 
 async def test_calls_do_not_count_toward_the_required_operations_and_updates(tmp_path, autojump_clock):
     check, _ = await controlled(tmp_path, MemoryStore())
-    run = idle_run(SystemRun, check.params, tmp_path)
-    run.system = check.system
-    run.recorder = check.run.recorder
-    run.recorder.tallies["read"].ok += 7
-    assert sanity_rows(run.params, run.findings(VALID))[0].observed == 7
-    assert run.recorder.ledger.updates == 0
+    run = run_after(check, tmp_path)
+    run.state.recorder.tallies["read"].ok += 7
+    assert sanity_rows(check.params, run.findings(VALID))[0].observed == 7
+    assert run.state.recorder.ledger.updates == 0
 
 
 async def test_failed_control_keeps_the_clients_from_starting(tmp_path, autojump_clock):
     system = MemoryStore(flaw=lambda apply, *call: 7, delay_s=0.25)
-    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
-    run.system = system
-    record(SimpleNamespace(run=run), tmp_path)
-    run._clients = KeyedWorkload(
-        run.params, run.recorder, lambda lane: SystemCaller(system, SITES, lane), system.workload()
-    )
-    assert not await run._may_start_clients()
+    run = idle_run(params_of(), tmp_path, adapter=system)
+    run.state.cluster.sites = SITES
+    with run.state.folder.history.open("wb", buffering=0) as history:
+        run.state.recorder = Recorder(history, lanes=64)
+        assert not await run.clients.begin()
+    assert run.findings(VALID).has_ended_early
     assert system.asked
 
 
 @pytest.mark.parametrize(("default", "fails"), [(-7, False), (None, True)])
 async def test_keys_begin_with_the_value_that_another_check_has_found(tmp_path, autojump_clock, default, fails):
     system = MemoryStore(flaw=lambda apply, f, *rest: apply(f, *rest) or (default if f == "read" else None))
-    check, _ = await controlled(tmp_path, system, options={"initial": "-7"})
-    assert check.context.ends_early == fails
+    check, _ = await controlled(tmp_path, system, initial="-7")
+    assert check.run.course.has_ended_early == fails
 
 
 async def test_checks_still_observe_the_nodes_after_a_failed_control(tmp_path):
-    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
-    run.system = MemoryStore()
-    run.work = AsyncMock()
-    observer = Mock(at_early_end=AsyncMock())
-    run._check_context.checks = {Control: observer}
-    run._check_context.ends_early = True
-    async with run._keyed_clients(SimpleNamespace(sites=SITES), run.params) as clients:
-        await clients.final_reads()
+    run = idle_run(params_of(), tmp_path, adapter=MemoryStore())
+    observer = check_in(run, CrashLoops)
+    observer.at_early_end = AsyncMock()
+    set_course(run.state, has_ended_early=True)
+    assert not await run.clients.final_reads()
     observer.at_early_end.assert_awaited_once()
 
 

@@ -30,7 +30,7 @@ async def test_start_must_last_ten_seconds_or_work_for_two(autojump_clock, hook,
     policy = node.restart_policy = RestartPolicy(trio.current_time)
     policy.note_exit()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(getattr(check_of(CrashLoops, cluster), hook))
+        nursery.start_soon(getattr(check_of(CrashLoops, cluster), hook), *([None] if hook == "after_faults" else []))
         for node.starts, uptime_s in enumerate(uptimes_s):
             policy.note_state(is_up=True)
             await trio.sleep(uptime_s)

@@ -5,7 +5,6 @@ from itertools import count
 import pytest
 
 from telegraft.harness.checks.setup.health_check import HealthCheck
-from telegraft.harness.checks.setup.initial_data import EmptyKeys, KeyReader
 from telegraft.harness.checks.tests.support import (
     MemoryStore,
     check_of,
@@ -13,7 +12,7 @@ from telegraft.harness.checks.tests.support import (
     invalid,
     outcome,
 )
-from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 
 
@@ -36,14 +35,12 @@ async def test_data_must_vanish_twice(autojump_clock, deletions, rows, core, exp
 
     check = check_of(HealthCheck, cluster_of(), Deleting())
     check.system.rows = dict(rows)
-    check.context.need(EmptyKeys).reader = KeyReader(check.system, SITES, check.params.shape, 1)
-    check.context.recovery_index = 10
+    set_course(check.run, recovery_index=10)
     await check.after_final_reads()
     assert outcome(check, invalid(core=core)) == expected
 
 
 async def test_system_that_drops_every_write_is_not_excused(autojump_clock):
     check = check_of(HealthCheck, cluster_of(), MemoryStore(flaw=lambda *call: None))
-    check.context.need(EmptyKeys).reader = KeyReader(check.system, SITES, check.params.shape, 1)
     await check.after_final_reads()
     assert outcome(check, invalid()) == "invalid"

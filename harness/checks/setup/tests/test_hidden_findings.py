@@ -4,13 +4,20 @@ import pytest
 import trio
 
 from telegraft.harness.checks.setup.shared_files import DataFiles
-from telegraft.harness.checks.setup.tests.test_control import controlled
+from telegraft.harness.checks.setup.tests.test_control import controlled, run_after
 from telegraft.harness.checks.setup.tests.test_initial_data import examined
-from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
-from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_runs.system_run import SystemRun
+from telegraft.harness.checks.tests.support import (
+    VALID,
+    MemoryStore,
+    check_of,
+    cluster_of,
+    invalid,
+    outcome,
+)
+from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.checker_process import check_history
-from telegraft.harness.verdict.decide import sanity_rows, success_row
+from telegraft.harness.verdict.decide import sanity_rows
+from telegraft.harness.verdict.findings import success_row
 
 
 class GetOrCreate(MemoryStore):
@@ -30,7 +37,7 @@ class GetOrCreate(MemoryStore):
 async def test_race_for_the_first_update_of_a_key_stays_invalid(tmp_path, autojump_clock):
     system = GetOrCreate()
     check, _ = await controlled(tmp_path, system, first_updates=True)
-    assert not check.context.ends_early
+    assert not check.run.course.has_ended_early
 
     await check.clients.read_everything()
     assert check_history(check.run.folder.history, 60, "set", "key").verdict == "invalid"
@@ -44,15 +51,14 @@ async def test_keys_of_an_earlier_control_are_old_data(tmp_path, autojump_clock)
 
 async def test_operation_that_succeeded_only_in_the_control_is_a_doubt(tmp_path, autojump_clock):
     check, _ = await controlled(tmp_path, MemoryStore(delay_s=0.125))
-    run = idle_run(SystemRun, check.params, tmp_path)
-    run.system = check.system
-    run.recorder = check.run.recorder
-    assert run.recorder.tallies["write"].ok
-    assert success_row("write", 0) in [row for row in sanity_rows(run.params, run.findings(VALID)) if not row.ok]
+    run = run_after(check, tmp_path)
+    recorder = check.run.recorder
+    assert recorder.tallies["write"].ok
+    assert success_row("write", 0) in [row for row in sanity_rows(check.params, run.findings(VALID)) if not row.ok]
 
-    run.recorder.invoke(0, "write", {})
-    run.recorder.complete(0, "fail", {})
-    assert run.recorder.never_succeeded == ["write"]
+    recorder.invoke(0, "write", {})
+    recorder.complete(0, "fail", {})
+    assert recorder.never_succeeded == ["write"]
 
 
 async def test_unknown_outcome_does_not_end_the_evidence(tmp_path, autojump_clock):
@@ -65,7 +71,7 @@ async def test_unknown_outcome_does_not_end_the_evidence(tmp_path, autojump_cloc
         raise ConnectionResetError
 
     check, _ = await controlled(tmp_path, MemoryStore(flaw=flaky, delay_s=0.25))
-    assert check.context.ends_early
+    assert check.run.course.has_ended_early
     assert len(writes) > 2
 
 
@@ -95,7 +101,7 @@ def test_untraced_nodes_of_a_user_must_replicate(is_traced, sent, adapter, is_su
 def test_files_of_an_earlier_run_excuse_only_what_they_can_explain(model, first_generation, violation, expected):
     check = check_of(DataFiles, cluster_of(), model=model)
     check.had_outside_files = True
-    check.context.first_generation = first_generation
+    set_course(check.run, first_generation=first_generation)
     assert outcome(check, violation) == expected
 
 

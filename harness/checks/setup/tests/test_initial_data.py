@@ -8,15 +8,16 @@ from types import SimpleNamespace
 import pytest
 
 from telegraft.harness.checks.setup.initial_data import EmptyKeys, InitialData, KeyReader, examine
-from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.tests.support import (
     VALID,
     MemoryStore,
+    beside,
     check_of,
     cluster_of,
     invalid,
     outcome,
+    record,
 )
 from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems.service.replies import typed_reply
@@ -100,21 +101,21 @@ async def test_one_failed_read_does_not_hide_old_data(autojump_clock):
 
 
 @pytest.mark.parametrize(
-    ("model", "misses_all", "verdict", "options"),
+    ("model", "misses_all", "verdict", "initial"),
     [
-        ("register", False, "invalid", {"initial": "7"}),
-        ("register", True, "unknown", {"initial": "7"}),
-        ("counter", False, "unknown", {}),
+        ("register", False, "invalid", "7"),
+        ("register", True, "unknown", "7"),
+        ("counter", False, "unknown", None),
     ],
 )
-async def test_default_value_excuses_no_register_that_shows_its_writes(model, misses_all, verdict, options):
+async def test_default_value_excuses_no_register_that_shows_its_writes(tmp_path, model, misses_all, verdict, initial):
     check = check_of(EmptyKeys, cluster_of(), MemoryStore(model, lambda *call: 7, delay_s=0))
-    check.context.need(DataFiles).other_runs = SimpleNamespace(claim=lambda name: False)
-    check.context.need(WrittenValues).miss_all_writes = misses_all
-    await check.before_workload(60, None)
+    beside(check, DataFiles).other_runs = SimpleNamespace(claim=lambda name: False)
+    record(check, tmp_path, [("write", "a", 1, None), *[("read", "a", None, 7 if misses_all else 1)] * 10])
+    await check.before_workload()
     assert outcome(check, invalid()) == f"{verdict} new-key-has-value"
-    assert check.context.check_options == options
-    assert check.context.first_generation > 0
+    assert check.initial == initial
+    assert check.first_generation > 0
 
 
 @pytest.mark.parametrize(
@@ -122,11 +123,11 @@ async def test_default_value_excuses_no_register_that_shows_its_writes(model, mi
 )
 async def test_other_run_or_outside_file_moves_the_workload(is_claimed, has_files, moves):
     check = check_of(EmptyKeys, cluster_of(), Stores("register"))
-    files = check.context.need(DataFiles)
+    files = beside(check, DataFiles)
     files.other_runs = SimpleNamespace(claim=lambda name: is_claimed)
     files.had_outside_files = has_files
-    await check.before_workload(60, None)
-    assert (check.context.first_generation > 0, outcome(check, VALID)) == (moves, "valid")
+    await check.before_workload()
+    assert (check.first_generation > 0, outcome(check, VALID)) == (moves, "valid")
 
 
 @pytest.mark.parametrize(("values", "is_default"), [(2, False), (3, True)])

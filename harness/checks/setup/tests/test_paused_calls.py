@@ -11,6 +11,7 @@ from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.run.tests.conclusion import check_in
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.workloads.recorded_calls import Completion
 
@@ -61,7 +62,7 @@ async def test_node_is_silenced_if_calls_stall_and_no_update_is_served(pauses, i
 )
 async def test_pause_behind_a_gateway_is_tested_if_it_stalls_calls(lasts_s, doubt, outcome, tmp_path, autojump_clock):
     run = system_run(Table(), tmp_path, io.BytesIO())
-    check = run._check_context.checks[SignalReach]
+    check = check_in(run, SignalReach)
     caller = check.watching(Scripted(), reads=())
     faulted = target()
     node = faulted.cluster.nodes[2]
@@ -76,11 +77,10 @@ async def test_pause_behind_a_gateway_is_tested_if_it_stalls_calls(lasts_s, doub
     check._nodes = {2: Gateway()}
     node.on_state_change = lambda state: run._node_changed(node, state)
     pause = plan("pause", "one")
-    ledger = run.recorder.ledger
+    ledger = run.state.recorder.ledger
     ledger.acknowledge([("add", "x")], ledger.tick())
     async with trio.open_nursery() as nursery:
-        await Nemesis(Schedule(seed=1, duration_s=5, faults=(pause,)), faulted, run.recorder).run()
+        await Nemesis(Schedule(seed=1, duration_s=5, faults=(pause,)), faulted, run.state.recorder).run()
     ledger.acknowledge([("read", "x")], ledger.tick())
 
-    await check.after_stop()
     assert run.findings(VALID).count("pause", outcome) == 1

@@ -11,7 +11,7 @@ from telegraft.harness.checks.tests.support import (
     record,
     service,
 )
-from telegraft.harness.run.bypass_detection import Bypass
+from telegraft.harness.systems.clusters.bypass_detection import Bypass
 
 
 @pytest.mark.parametrize(("uncut", "expected"), [((), "unknown proxies-bypassed"), (("gossip",), "valid")])

@@ -8,6 +8,7 @@ from telegraft.harness.checks.setup.service_cluster import ServiceCluster
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.tests.support import (
     VALID,
+    beside,
     check_of,
     cluster_of,
     invalid,
@@ -38,5 +39,5 @@ def test_faults_prove_nothing_if_every_node_claims_to_lead(faults, expected):
 
 def test_nodes_that_share_a_file_need_no_traffic(tmp_path):
     check = check_of(ServiceCluster, cluster_of(peer_bytes=lambda nodes: 0), service(tmp_path))
-    share_file(check.context.need(DataFiles), 1, 2)
+    share_file(beside(check, DataFiles), 1, 2)
     assert outcome(check, invalid()) == "invalid"

@@ -2,7 +2,7 @@
 
 import subprocess
 import sys
-from contextlib import ExitStack, asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -16,12 +16,14 @@ from telegraft.harness.checks.tests.support import (
     check_of,
     cluster_of,
     invalid,
+    merged,
     outcome,
     share_file,
 )
 from telegraft.harness.cluster.tracer.files.file_tree import Inotify
 from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk
-from telegraft.harness.run.system_cluster import prepare
+from telegraft.harness.run.tests.conclusion import set_course
+from telegraft.harness.systems.clusters.system_cluster import prepare
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.tests.scripted_system import Scripted
 
@@ -75,7 +77,7 @@ NO_DATA = {
 
 @pytest.fixture(autouse=True)
 def _forked_tracers(monkeypatch):
-    monkeypatch.setattr("telegraft.harness.run.system_cluster.TracedDisk", ForkedDisk)
+    monkeypatch.setattr("telegraft.harness.systems.clusters.system_cluster.TracedDisk", ForkedDisk)
 
 
 class Nodes:
@@ -156,9 +158,9 @@ async def test_scratch_files_of_a_service_are_exempt_if_they_are_named_with_vari
     file = tmp_path / "service.toml"
     file.write_text('command = "true"\nport = 1\nclient = "cat"\nscratch_files = ["$here/store.*"]')
     async with started(tmp_path, *DATA["opened for each write"]) as nodes:
-        with ExitStack() as resources:
-            nodes.files = check_of(DataFiles, nodes.cluster, adapter_for(file)())
-            await nodes.files.before_workload(1, resources)
+        nodes.files = check_of(DataFiles, nodes.cluster, adapter_for(file)())
+        await nodes.files.before_workload()
+        with closing(nodes.files.other_runs):
             assert await nodes.data_files(nodes.step) == {}
 
 
@@ -180,7 +182,7 @@ async def test_file_that_untraced_nodes_hold_open_is_found_and_is_outside(tmp_pa
 
 async def test_open_file_that_holds_no_data_cannot_have_that_of_an_earlier_run(tmp_path):
     async with started(tmp_path, *DATA["sqlite"], is_traced=False) as nodes:
-        files = DataFiles(nodes.files.context)
+        files = check_of(DataFiles, nodes.cluster)
         files.scratch = [f"{tmp_path}/*"]
         files.scan()
     assert files.outside == {}
@@ -246,8 +248,9 @@ def test_shared_file_excuses_only_replicas_that_fail_from_the_start(family, peer
     share_file(check, 1, 2, 3)
     check.run.recorder.ledger.updates = 5
     fault = check.run.recorder.ledger.start(family, "a fault")
+    fault.took_effect = True
     assert outcome(check, history) == expected
-    assert bool(fault.unreached) == (family == "partition")
+    assert (fault in merged(check, history).unreached) == (family == "partition")
 
 
 @pytest.mark.parametrize(
@@ -268,12 +271,13 @@ def test_other_run_excuses_only_losses_after_a_fault(history, expected):
 @pytest.mark.parametrize(
     ("ends_early", "expected"), [(True, "unknown data-file-shared"), (False, "invalid shared-file-suspected")]
 )
-@pytest.mark.parametrize("how", ["ends_early", "has_failed_fast"])
+@pytest.mark.parametrize("how", [{"has_ended_early": True}, {"faults_end": "fail-fast"}])
 def test_planned_faults_count_only_if_a_violation_has_ended_the_run(how, ends_early, expected):
     check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: 1))
     share_file(check, 1, 2)
     check.run.schedule = SimpleNamespace(faults=[SimpleNamespace(family="partition")])
-    setattr(check.context, how, ends_early)
+    if ends_early:
+        set_course(check.run, **how)
     assert outcome(check, invalid()) == expected
 
 

@@ -5,9 +5,11 @@ import pytest
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.setup.shared_sockets import SharedSockets, find
 from telegraft.harness.checks.tests.support import (
+    beside,
     check_of,
     cluster_of,
     invalid,
+    merged,
     outcome,
     share_file,
 )
@@ -49,10 +51,11 @@ async def test_socket_voids_faults_between_nodes_and_excuses_nothing(
 ):
     check = check_of(SharedSockets, cluster)
     check.system.own_network = own_network
-    files = check.context.need(DataFiles)
+    files = beside(check, DataFiles)
     files.scratch = []
     share_file(files, *writers)
     fault = check.run.recorder.ledger.start(family, "a fault")
+    fault.took_effect = True
     await check.during_workload()
     assert outcome(check, invalid()) == ("invalid socket-shared" if is_doubt else "invalid")
-    assert bool(fault.unreached) == is_doubt
+    assert (fault in merged(check, invalid()).unreached) == is_doubt

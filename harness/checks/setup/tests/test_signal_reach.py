@@ -19,6 +19,7 @@ from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, target
 from telegraft.harness.report.tests.records import verdict_record
+from telegraft.harness.run.tests.conclusion import check_in
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
@@ -126,18 +127,19 @@ async def test_an_unreached_fault_prevents_valid_but_not_invalid(family, tmp_pat
             return Unreached("the reason", "the doubt")
 
     run = system_run(Table(), tmp_path, io.BytesIO())
-    run._check_context.checks[SignalReach]._nodes = {2: Engine()}
+    check_in(run, SignalReach)._nodes = {2: Engine()}
     faulted = target()
     node = faulted.cluster.nodes[2]
     node.on_state_change = lambda state: run._node_changed(node, state)
-    ledger = run.recorder.ledger
+    ledger = run.state.recorder.ledger
     ledger.acknowledge([("add", "x")], ledger.tick())
-    await Nemesis(Schedule(seed=1, duration_s=5, faults=(plan(family, "one"),)), faulted, run.recorder).run()
+    await Nemesis(Schedule(seed=1, duration_s=5, faults=(plan(family, "one"),)), faulted, run.state.recorder).run()
     ledger.acknowledge([("read", "x")], ledger.tick())
 
     for check, expected in [(VALID, ("unknown", "the doubt")), (HistoryCheck("invalid", "lost"), ("invalid", "lost"))]:
-        found = findings(history_check=check, unreached=ledger.unreached(), untested=ledger.untested())
-        found.fault_outcomes |= ledger.outcomes()
+        of_run = run.findings(check)
+        found = findings(history_check=check, unreached=of_run.unreached, untested=of_run.untested)
+        found.fault_outcomes.update(of_run.fault_outcomes)
         record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
         assert (record["verdict"], record["reason"]) == expected
         assert record["fault_outcomes"][family] == {"tested": 0, "untested": 1, "missed": 0}

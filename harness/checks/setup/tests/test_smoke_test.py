@@ -6,12 +6,12 @@ from telegraft.harness.checks.setup.smoke_test import Smoke
 from telegraft.harness.checks.tests.support import (
     VALID,
     check_of,
+    keys_in,
     record,
 )
 from telegraft.harness.verdict import doubts
-from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.doubts import NodeCrashed
-from telegraft.harness.verdict.result_keys import SystemKeys
+from telegraft.harness.verdict.findings import Findings
 from telegraft.harness.workloads.recorder import Tally
 
 
@@ -22,10 +22,8 @@ from telegraft.harness.workloads.recorder import Tally
 def test_one_success_of_each_operation_is_enough(tmp_path, writes, found, works):
     check = check_of(Smoke, faults=())
     record(check, tmp_path)
-    findings = Findings(VALID, {"read": Tally(ok=1), "write": Tally(ok=writes, fail=1)}, {}, 0)
-    findings.doubts += found
-    keys = SystemKeys()
-    check.describe(findings, keys)
+    findings = Findings(VALID, {"read": Tally(ok=1), "write": Tally(ok=writes, fail=1)}, {}, 0, doubts=found)
+    keys = keys_in(check.explain(findings))
     assert keys.adapter.works == bool(keys.adapter.go_on) == works
 
 
@@ -33,6 +31,5 @@ def test_one_success_of_each_operation_is_enough(tmp_path, writes, found, works)
 def test_set_up_does_not_work_if_a_node_fails(tmp_path, failure):
     check = check_of(Smoke, faults=(), operations=())
     record(check, tmp_path)
-    keys = SystemKeys()
-    check.describe(Findings(VALID, {}, {}, 0, **failure), keys)
+    keys = keys_in(check.explain(Findings(VALID, {}, {}, 0, **failure)))
     assert not keys.adapter.works

@@ -8,6 +8,7 @@ from telegraft.harness.checks.setup.shared_files import OTHER_RUN, DataFiles
 from telegraft.harness.checks.setup.tiers import Tiers
 from telegraft.harness.checks.tests.support import (
     VALID,
+    beside,
     check_of,
     cluster_of,
     invalid,
@@ -21,6 +22,7 @@ from telegraft.harness.cluster.topology import FRONT
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.verdict.decide import decide
+from telegraft.harness.verdict.findings import NotReached
 
 
 @pytest.mark.parametrize(
@@ -37,7 +39,7 @@ from telegraft.harness.verdict.decide import decide
 )
 def test_tier_is_used_if_links_or_files_connect_it_to_the_front(tmp_path, pairs, writers, params, expected):
     check = check_of(Tiers, cluster_of(5, routes=routes(*pairs)), tiers={"db": 1, "worker": 1}, **params)
-    share_file(check.context.need(DataFiles), *writers)
+    share_file(beside(check, DataFiles), *writers)
     record(check, tmp_path, [("read", "a", None, 1)])
     assert outcome(check, VALID) == expected
     assert outcome(check, invalid()) == ("invalid" if expected == "valid" else "invalid tiers-unused")
@@ -47,20 +49,23 @@ def test_tier_is_used_if_links_or_files_connect_it_to_the_front(tmp_path, pairs,
 def test_valid_verdict_names_the_tier_whose_kill_has_tested_nothing(tmp_path, untested):
     tiers = {"db": 1, "worker": 1}
     check = check_of(Tiers, cluster_of(5, routes=routes((1, 4), (5, 4))), tiers=tiers, faults=("kill",))
-    share_file(check.context.need(DataFiles))
+    share_file(beside(check, DataFiles))
     record(check, tmp_path, [("read", "a", None, 1)])
     ledger = check.run.recorder.ledger
     started = {}
+    unreached = []
     for index, tier in enumerate((FRONT, *tiers)):
         ledger.acknowledge([("add", "a")], ledger.tick())
         entry = started[plan("kill", "one", index=index, tier=tier)] = ledger.start("kill", tier)
         entry.took_effect = True
-        entry.bypass = Unreached("its server kept running") if index == untested else None
+        if index == untested:
+            unreached.append(NotReached(entry, Unreached("its server kept running")))
         ledger.healed(entry)
     ledger.acknowledge([("read", "a")], ledger.tick())
     outages = SimpleNamespace(undrained=set())
-    check.run.nemesis = SimpleNamespace(started=started, outages=outages, workers=SimpleNamespace(judge=dict))
+    workers = SimpleNamespace(unreached=dict, hit_too_early=dict)
+    check.run.nemesis = SimpleNamespace(started=started, outages=outages, workers=workers)
 
-    _, reason = decide(merged(check, VALID), [])
+    _, reason = decide(merged(check, VALID, *unreached), [])
     named = [f"kill of {tier}" in reason for tier in ("the top-level nodes", *tiers)]
     assert named == [index == untested for index in range(3)]

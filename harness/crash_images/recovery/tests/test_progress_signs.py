@@ -7,11 +7,11 @@ import sys
 import pytest
 
 from telegraft.harness.cluster import reaper
+from telegraft.harness.cluster.machine_load import CpuTimes
 from telegraft.harness.cluster.network.links import CLIENTS, Links
 from telegraft.harness.cluster.network.proxy import Direction
 from telegraft.harness.crash_images.recovery import progress_signs
 from telegraft.harness.crash_images.recovery.progress_signs import Files, Messages, Output, Traffic, Usage
-from telegraft.harness.run.machine_load import CpuTimes
 
 STEPS = 12
 

@@ -14,19 +14,18 @@ from telegraft.harness.chat.workloads.chat import ChatWorkload
 from telegraft.harness.chat.workloads.client_calls import failed
 from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
 from telegraft.harness.cli import harness_app
+from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.tests.support import target
-from telegraft.harness.one_run import run_clients
-from telegraft.harness.run.bypass_detection import Bypass
-from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import Clients, Run
-from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_runs.system_run import SystemRun
+from telegraft.harness.run.adapter.final_reads import FinalReads
+from telegraft.harness.run.system_under_test import Clients
+from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.clusters.bypass_detection import Bypass
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
-from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.systems.tests.table_system import VALID, Table, recover_and_read, system_run
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.verdict.decide import decide
 from telegraft.harness.workloads.built_in_workloads import MIXES
@@ -45,22 +44,24 @@ async def damaged_run(system, damage, tmp_path):
     nodes = dict.fromkeys(sites, SimpleNamespace(state="up", crashed=""))
     cluster = SimpleNamespace(sites=sites, nodes=nodes, serving=set(sites))
     await system.set_up(sites)
-    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, sites, n), MIXES[system.model])
+    workload = KeyedWorkload(
+        run.state.params, run.state.recorder, lambda n: SystemCaller(system, sites, n), MIXES[system.model]
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(workload.run)
         await trio.sleep(1)
         workload.stop()
     vars(system).update(damage)
-    await run._check_recovery(workload, cluster)
-    run.folder.history.write_bytes(history.getvalue())
+    await recover_and_read(run, workload, cluster)
+    run.state.folder.history.write_bytes(history.getvalue())
     return run
 
 
 async def recovered(system, damage, tmp_path):
     """Return a damaged run that makes no progress, and its history's verdict."""
     run = await damaged_run(system, damage, tmp_path)
-    assert run.liveness
-    return run, check_history(run.folder.history, 60, system.model, run.params.partition_by).verdict
+    assert run.state.course.liveness
+    return run, check_history(run.state.folder.history, 60, system.model, run.state.params.partition_by).verdict
 
 
 @pytest.mark.long
@@ -113,16 +114,16 @@ async def test_run_is_valid_only_if_each_step_of_the_recovery_succeeds(damage, o
 
 @pytest.mark.long
 async def test_final_reads_no_longer_count_if_a_second_recovery_fails(tmp_path, autojump_clock, monkeypatch):
-    async def recover_twice(self, workload, cluster, recover=SystemRun._check_recovery):
-        await recover(self, workload, cluster)
-        assert self._check_context.has_read_everything
-        self.system.is_healthy_again = False
-        await recover(self, workload, cluster)
+    async def recover_twice(self, recover=FinalReads._recover_and_read):
+        await recover(self)
+        assert self._run.course.has_read_everything
+        self._system.is_healthy_again = False
+        await recover(self)
 
-    monkeypatch.setattr(SystemRun, "_check_recovery", recover_twice)
+    monkeypatch.setattr(FinalReads, "_recover_and_read", recover_twice)
     run = await damaged_run(Table(), {}, tmp_path)
-    assert "did not recover" in str(run.liveness)
-    assert not run._check_context.has_read_everything
+    assert "did not recover" in str(run.state.course.liveness)
+    assert not run.state.course.has_read_everything
 
 
 class Creating(Table):
@@ -190,23 +191,14 @@ async def test_a_chat_that_comes_back_empty_and_refuses_all_logins_is_invalid(tm
     assert check_history(tmp_path / "history.jsonl", 60, "chat").verdict == "invalid"
 
 
-class Exiting(Run):
-    """A run in virtual time whose nodes exit a second after each of their first ``exits`` starts."""
+class Exiting(Clients):
+    """Idle clients, whose nodes exit a second after each of their first ``exits`` starts."""
 
     exits, reached_the_end = 0, False
 
-    async def prepare_cluster(self): ...
-
-    def create_observer(self, cluster):
-        return SimpleNamespace(
-            run=trio.sleep_forever, leader=lambda: 1, leader_changes=0, split_terms=[], record_down=lambda node: None
-        )
-
     @asynccontextmanager
-    async def clients(self, cluster, params):
-        async def final_reads():
-            await trio.sleep(60)
-            self.reached_the_end = True
+    async def connected(self):
+        cluster = self.state.cluster
 
         async def exit_soon():
             await trio.sleep(1)
@@ -223,24 +215,36 @@ class Exiting(Run):
         async with trio.open_nursery() as nursery:
             cluster.start = start
             await start()
-            yield Clients(SimpleNamespace(run=trio.lowlevel.checkpoint, stop=lambda: None), final_reads)
+            yield
+
+    async def run(self): ...
+
+    def stop(self): ...
+
+    async def final_reads(self):
+        await trio.sleep(60)
+        self.reached_the_end = True
+        return True
+
+    async def check_history(self): ...
 
 
 @pytest.mark.parametrize("exits", [1, 2])
 async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exits, tmp_path, autojump_clock):
-    params = ChatParams(seed=1, duration_s=600, faults=())
-    schedule, cluster = draw_schedule(params), target().cluster
-    run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    run.exits = exits
+    run = idle_run(ChatParams(seed=1, duration_s=600, faults=()), tmp_path)
+    run.system.clients = lambda state, restarts: Exiting(state, [])
+    run.use(target().cluster)
+    run.state.observer.run = trio.sleep_forever
+    run.clients.exits = exits
 
-    async def use_nodes(cluster):
-        async with run.watched(cluster):
-            await run_clients(run, cluster, params)
+    async def use_nodes():
+        async with run._watched():
+            await run.use_clients()
 
-    run._attempt = lambda test: test(cluster)
-    await run.with_cluster(use_nodes)
-    assert run.duration_s < 2
-    assert run.reached_the_end == (exits == 1)
+    run._attempt = use_nodes
+    await run.test_cluster()
+    assert run.state.course.duration_s < 2
+    assert run.clients.reached_the_end == (exits == 1)
     if exits == 2:
         output = "all nodes exited, so the run ended early: node 1 exited unexpectedly"
         assert decide(run.findings(VALID), []) == ("unknown", output)
@@ -252,7 +256,8 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
     run = system_run(system, tmp_path, io.BytesIO())
     seen = {Bypass(2, 1, "gossip"), Bypass(0, 1, "UDP port 7"), Bypass(0, 1, "UDP port 8"), Bypass(2, 1, "UDP port 8")}
     sites = {1: Site(1, Path(), {"gossip": 7, "peer": 8}, {})}
-    run.cluster = SimpleNamespace(nodes={}, sites=sites, links=SimpleNamespace(bypasses=seen))
+    nodes = {1: SupervisedNode(1, tmp_path / "log", list)}
+    run.use(SystemCluster(nodes, SimpleNamespace(bypasses=seen), sites, sites))
     word, reason = decide(run.findings(VALID), [])
     assert word == "unknown"
     assert "did not affect it: node 2 to node 1 (UDP port 8). " in reason
@@ -261,14 +266,10 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
 def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     run = system_run(Table(), tmp_path, io.BytesIO(), lose_unsynced=True)
     links = SimpleNamespace(bypasses=set(), has_client_traffic=True)
-    node = SimpleNamespace(journal=None, traced_disk=TracedDisk(TracerSettings(tmp_path, tmp_path / "disk")))
-    node.shutdowns = []
-    node.restart_policy = None
-    node.crashed = ""
-    node.refusal = lambda: ""
-    node.refusal_before_exit = ""
-    run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
-    run.recorder.invoke(0, "write", {"key": "a"})
+    node = SupervisedNode(1, tmp_path / "log", list)
+    node.traced_disk = TracedDisk(TracerSettings(tmp_path, tmp_path / "disk"))
+    run.use(SystemCluster({1: node}, links, {}, {}))
+    run.state.recorder.invoke(0, "write", {"key": "a"})
     word, reason = decide(run.findings(VALID), [])
     assert word == "unknown"
     assert reason.startswith("--lose-unsynced had no effect: no write")

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from telegraft.harness.checks.tests.support import check_of, record
+from telegraft.harness.checks.nodes.failed_restarts import Restarts
+from telegraft.harness.checks.tests.support import VALID, check_of, merged, record
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.network.proxy import Direction
 from telegraft.harness.cluster.node import SupervisedNode
@@ -18,13 +19,13 @@ from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import verdict_record
-from telegraft.harness.run.display import Display
-from telegraft.harness.run.failed_restarts import RestartCheck
-from telegraft.harness.run.phases import NO_LIMITS, TimeLimits
-from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.run.tests.conclusion import set_course
+from telegraft.harness.systems.clusters.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
+from telegraft.harness.verdict.findings import Stall
 from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
+from telegraft.harness.verdict.violations import REJOIN, FailedRestart, ranked
 
 PATIENCE_S = 1.0
 EXITS = -1
@@ -86,17 +87,15 @@ def crashed(tmp_path, monkeypatch):
         system.nodes = {n: Node(n, site.log, list, directory=site.directory) for n, site in sites.items()}
         links = Links({(i, j, "peer"): ("", 0) for i in sites for j in sites})
         check = check_of(UnreadableNodes, SystemCluster(system.nodes, links, sites, sites), system, **params)
-        check.context.workload = system.workload()
         record(check, tmp_path)
         run = check.run
-        run.restarts = RestartCheck(run.recorder.replies_by_node, run.enter)
-        vars(run).update(liveness="no progress", limits=NO_LIMITS, display=Display())
-        run.excused_from_restarting = lambda cluster: set()
+        restarts = check._restarts = Restarts(run)
+        set_course(run, workload=system.workload(), liveness="no progress", is_complete=True)
 
         for number, node in system.nodes.items():
             sites[number].directory.mkdir()
             node.delay = delay
-            node.on_state_change = lambda state, node=node: (run.restarts.node_changed(node), check.node_changed(node))
+            node.on_state_change = lambda state, node=node: (restarts.node_changed(node), check.node_changed(node))
             await node.start()
             run.recorder.replies_by_node[number] = replies
         for number in victims:
@@ -108,11 +107,15 @@ def crashed(tmp_path, monkeypatch):
     return crashed
 
 
+def judged(check):
+    return merged(check, VALID, Stall(check.run.course.liveness))
+
+
 async def blamed(check):
     nodes = dict(check.cluster.nodes)
     await check.before_stop()
     assert check.cluster.nodes == nodes
-    return [restart.node for restart in check.run.restarts.found]
+    return [restart.node for restart in judged(check).violations]
 
 
 @pytest.mark.parametrize("hangs", [False, True])
@@ -121,7 +124,7 @@ async def test_a_stuck_member_is_named_with_its_log_and_keeps_its_files(hangs, c
     check.system.hangs = hangs
     check.run.time_scale = 0.01
     assert await blamed(check) == [3]
-    violation = check.run.restarts.found[0]
+    violation = judged(check).violations[0]
     assert (violation.cannot, violation.error) == ("rejoin", "ERROR the mark exists")
     assert ("timed out" if hangs else "status 503") in violation.answer
     assert (tmp_path / "3/mark").exists()
@@ -130,7 +133,7 @@ async def test_a_stuck_member_is_named_with_its_log_and_keeps_its_files(hangs, c
 async def test_the_report_names_the_member_and_where_to_look(crashed, tmp_path, autojump_clock):
     check = await crashed()
     await check.before_stop()
-    found = findings(violations=check.run.restarts.found)
+    found = findings(violations=judged(check).violations)
     verdict = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
     history = History()
     history.send(1, 2, 0, "hello", 1)
@@ -146,7 +149,7 @@ async def test_the_report_names_the_member_and_where_to_look(crashed, tmp_path, 
 async def test_members_are_blamed_only_while_a_majority_serves(size, victims, found, crashed, autojump_clock):
     check = await crashed(victims=victims, size=size)
     assert await blamed(check) == found
-    assert ("No majority" in str(check.run.liveness)) == (not found)
+    assert ("No majority" in str(judged(check).liveness)) == (not found)
 
 
 async def test_no_update_is_sent_while_members_are_watched(crashed, autojump_clock):
@@ -173,7 +176,7 @@ async def test_peers_must_serve_until_the_end(refuses, reason, crashed, autojump
 
     check = await crashed(delay)
     assert await blamed(check) == []
-    assert reason in str(check.run.liveness)
+    assert reason in str(judged(check).liveness)
 
 
 DELAYS = {
@@ -192,7 +195,7 @@ async def test_a_member_that_rejoins_or_fails_a_control_is_no_violation(name, cr
     delay, reason = DELAYS[name]
     check = await crashed(delay)
     assert await blamed(check) == []
-    assert reason in str(check.run.liveness)
+    assert reason in str(judged(check).liveness)
 
 
 async def test_the_control_misses_as_many_updates_as_the_member(crashed, autojump_clock):
@@ -202,14 +205,14 @@ async def test_the_control_misses_as_many_updates_as_the_member(crashed, autojum
     check = await crashed(delay)
     check.run.recorder.ledger.updates += 30
     assert await blamed(check) == []
-    assert "on new files either" in str(check.run.liveness)
+    assert "on new files either" in str(judged(check).liveness)
 
 
 async def test_a_member_is_not_blamed_if_the_control_cannot_miss_as_many_updates(crashed, autojump_clock):
     check = await crashed()
     check.run.recorder.ledger.updates += 10**6
     assert await blamed(check) == []
-    assert "of 1,000,000 updates" in str(check.run.liveness)
+    assert "of 1,000,000 updates" in str(judged(check).liveness)
 
 
 @pytest.mark.parametrize("joins_once", [False, True])
@@ -241,7 +244,7 @@ async def test_a_member_that_catches_up_is_neither_blamed_nor_restarted(sign, cr
         nursery.start_soon(catch_up)
         assert await blamed(check) == []
         nursery.cancel_scope.cancel()
-    assert sign in str(check.run.liveness)
+    assert sign in str(judged(check).liveness)
     assert node.state == "up"
 
 
@@ -251,7 +254,7 @@ def hit_by(family):
 
 def step_clock_and_lose_power(check):
     check.cluster.nodes[3].clock = object()
-    check.run.restarts.has_only_crashed = lambda node: True  # as it is for a node that has lost files
+    check._restarts.has_only_crashed = lambda node: True  # as it is for a node that has lost files
 
 
 EXCUSES = {
@@ -259,7 +262,7 @@ EXCUSES = {
     "clock": step_clock_and_lose_power,
     "served since": lambda check: check.run.recorder.replies_by_node.update([3]),
     "not healed": lambda check: setattr(check.run, "nemesis", SimpleNamespace(problems=["a link stays cut"])),
-    "no time": lambda check: setattr(check.run, "limits", TimeLimits(time.time())),
+    "no time": lambda check: setattr(check, "_deadline", time.time()),
     "removed": hit_by("leave"),
     "disk full": hit_by("disk-full"),
     "disk failing": hit_by("disk-failing"),
@@ -285,9 +288,16 @@ async def test_a_node_that_has_exited_is_started_again_while_its_peers_run(crash
     check = await crashed(delay, victims=(4, 5), size=5)
     check.cluster.has_taken_port = lambda number: False
     assert await blamed(check) == [5]
-    await check.run.restarts.start_again(check.cluster, ())
+    await check._restarts.start_again()
     assert peers == ["up"]
     assert check.cluster.nodes[4].starts == 3
+
+
+def test_a_stuck_member_is_named_before_a_node_that_has_exited():
+    exited, stuck = (
+        FailedRestart(node=1, name="node 1", cannot=verb, lost="", error="") for verb in ("restart", REJOIN)
+    )
+    assert ranked([exited, stuck]) == ranked([stuck, exited]) == [stuck, exited]
 
 
 BEHAVIORS = {

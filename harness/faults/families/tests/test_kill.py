@@ -16,7 +16,7 @@ from telegraft.harness.faults.family import Target
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
-from telegraft.harness.faults.tests.support import observed, plan, system, target
+from telegraft.harness.faults.tests.support import observed, plan, system, target, with_adapter_faults
 from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.workloads.recorder import Recorder
 
@@ -24,7 +24,7 @@ BOTH = ("kill", "power-loss")
 
 USES_PTRACE = """
 import sys
-from telegraft.harness.system_runs.tests.engine_system import Engine
+from telegraft.harness.run.adapter.tests.engine_system import Engine
 
 WRAPPER = "import ctypes, os, sys; ctypes.CDLL(None).ptrace(-1, 0, 0, 0); os.execv(sys.argv[1], sys.argv[1:])"
 
@@ -83,7 +83,7 @@ def test_an_adapters_fault_named_power_loss_is_refused_but_replaces_the_family_i
 
     own = AdapterFault("power-loss", "unplug")
     with pytest.raises(ValueError, match="needs an unused name"):
-        system().with_adapter_faults(Adapter, [own], [])
+        with_adapter_faults(Adapter, [own], [])
 
     params = system(faults=("power-loss",), adapter_faults=(own,))
     assert not params.loses_power

@@ -15,8 +15,8 @@ from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
 from telegraft.harness.params.base import OPTIONAL_FAULTS
-from telegraft.harness.run.system_cluster import prepare
-from telegraft.harness.run.system_params import SYSTEM_FAULTS
+from telegraft.harness.systems.clusters.system_cluster import prepare
+from telegraft.harness.systems.params import SYSTEM_FAULTS
 from telegraft.harness.systems.registry import load
 from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SMALL
 from telegraft.harness.verdict.decide import sanity_rows

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.adapter_calls import SystemClient, call_adapter
 from telegraft.harness.systems.adapters import nats
 from telegraft.harness.systems.adapters.nats import Nats, _loop
+from telegraft.harness.systems.clusters.system_cluster import prepare
 
 PATIENCE_S = 240
 

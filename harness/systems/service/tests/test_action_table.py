@@ -4,12 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.faults.tests.support import system
-from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable
 from telegraft.harness.systems.service.action_table import with_nounset
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.system import NotDone, Site
+from telegraft.harness.systems.tests.scripted_system import params_for
 from telegraft.impl.runtime.config import ConfigError
 
 TOP = 'command = "true"\nport = 80\nclient = "true"\n'
@@ -67,7 +66,7 @@ def test_the_arguments_of_a_script_or_another_program_stay_as_they_are(command):
 @pytest.mark.long
 def test_actions_are_default_faults_that_a_replay_needs(tmp_path):
     file = file_with(tmp_path, '[action.a]\nrun = "true"\n[action.b]\nwhile_down = "true"')
-    params = params_for(system(), str(file), "", [], chose_faults=False, adapter_faults=["all"])
+    params = params_for(file, adapter_faults=["all"])
     assert params.default_faults[-2:] == params.faults[-2:] == params.actions == ("a", "b")
 
     moved = file_with(tmp_path, '[action.a]\nrun = "false"\n[action.b]\nwhile_down = "true"', "moved.toml")

@@ -9,14 +9,13 @@ from contextlib import nullcontext
 import pytest
 import trio
 
-from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.params.base import DEFAULT_RATE
-from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.service.commands import KEPT_BYTES, SHOWN_COLUMNS, Call, Invocation, Output
 from telegraft.harness.systems.service.load_client import LoadClient
 from telegraft.harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
 from telegraft.harness.systems.system import Site, UnknownOutcome
+from telegraft.harness.systems.tests.scripted_system import params_for
 from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.impl.runtime.config import ConfigError
 
@@ -203,4 +202,4 @@ async def test_star_selects_a_field_of_each_record(tmp_path, path, body, reply):
 )
 def test_adds_are_paced_only_for_workers_and_without_a_rate(tmp_path, model, given, is_paced):
     adapter(tmp_path, f'model = "{model}"\nclient = "cat"\n[tier.worker]\ncommand = "true"')
-    assert params_for(ChatParams(seed=1, faults=(), **given), str(tmp_path / "app.toml"), "", []).paces_adds == is_paced
+    assert params_for(tmp_path / "app.toml", faults=(), **given).paces_adds == is_paced

@@ -1,5 +1,6 @@
 """Whole runs with ``load`` and ``check``."""
 
+import json
 import shutil
 import sys
 from pathlib import Path
@@ -55,8 +56,11 @@ def test_valid_verdict_says_what_was_not_checked(flags):
 
 @sampled("check_always")
 @pytest.mark.parametrize("more", ["", "check_always = true"])
-def test_violation_shows_its_output_and_the_faults(flags, more):
-    options = ["--duration=6", "--faults=client-link", *sized(["--fail-fast"], [])]
+def test_violation_shows_its_output_and_the_faults(flags, tmp_path, more):
+    # Drawn faults drop replies only briefly, and a busy machine may commit nothing in that time.
+    fault = {"family": "client-link", "kind": "lose-replies", "target": "db", "duration_s": 2.5}
+    (tmp_path / "faults.json").write_text(json.dumps([fault | {"start_s": start_s} for start_s in (0.3, 3.3)]))
+    options = ["--duration=6", f"--schedule={tmp_path}/faults.json", *sized(["--fail-fast"], [])]
     arguments = flags(service(flaw="retries one-trip", more=more), *options)
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
     assert record["anomaly"] == "failed-check", record["reason"]

@@ -112,9 +112,10 @@ async def test_changes_above_the_folder_reach_the_real_one_at_once(service, fold
 async def test_a_file_that_a_program_creates_above_the_link_is_kept(service, folder):
     system = service(check=["sh", "-c", "cd $here && cd .. && mkdir shared && echo kept > shared/data"])
     await system.run_check(Call(), site_in(folder))
+    root = system.plain_paths.root
     system.plain_paths.close()
     assert (folder.parent / "shared/data").read_text() == "kept\n"
-    assert not system.plain_paths.root.exists()
+    assert not root.exists()
 
 
 def test_a_file_above_the_link_never_replaces_a_real_one(folder, tmp_path, monkeypatch):
@@ -138,8 +139,9 @@ def test_links_are_private_and_end_without_their_targets(folder, monkeypatch):
         assert paths.of(folder.parents[1]) == str(folder.parents[1])
         assert paths.root is None
         assert not SPECIAL.search(paths.of(folder))
-        assert stat.S_IMODE(paths.root.stat().st_mode) == 0o700
-    assert not paths.root.exists()
+        root = paths.root
+        assert stat.S_IMODE(root.stat().st_mode) == 0o700
+    assert not root.exists()
     assert (folder / "data").exists()
 
 
@@ -150,9 +152,10 @@ def test_script_of_a_crash_image_restores_the_links(namespaces, folder, tmp_path
         script = f"cat {paths.of(folder)}/data; cd {paths.of(folder)}/..; cat beside"
         launch = Launch(tmp_path / "nodes/1", [["sh", "-c", script]], plain_paths=paths)
         ClusterLaunch([Member(1, launch, "10.77.0.1", 80, "node1")]).write(tmp_path / "image")
+        root = paths.root
     done = subprocess.run(["sh", tmp_path / "image" / SCRIPT], capture_output=True, text=True, check=False, timeout=60)
     assert done.stdout.count("| found") == 2, done
-    assert not paths.root.exists()
+    assert not root.exists()
 
 
 @pytest.mark.long

@@ -21,7 +21,7 @@ from telegraft.harness.systems.system import Site
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import decide
 from telegraft.harness.verdict.doubts import DataFileShared
-from telegraft.harness.verdict.merge import Excuse
+from telegraft.harness.verdict.findings import Excuse
 from telegraft.impl.runtime.config import ConfigError
 
 MODEL = """
@@ -214,7 +214,7 @@ async def test_log_that_was_cut_is_never_valid(tmp_path, monkeypatch, found, ver
 
 
 def finished(result):
-    check = check_of(step_check.Steps)
+    check = check_of(step_check.Steps, system=SimpleNamespace(model="register", protocol=None))
     check._log = "a log"
     check._result = result
     return check

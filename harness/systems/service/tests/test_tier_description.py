@@ -1,13 +1,14 @@
 """The tiers of a file become nodes, targets and default faults, or an error that names the line."""
 
 import pytest
+from typer import BadParameter
 
 from telegraft.harness.cluster.topology import Topology
-from telegraft.harness.faults.tests.support import system
-from telegraft.harness.run.system_cluster import _create_sites
-from telegraft.harness.run.system_params import params_for
+from telegraft.harness.run.run_setup import params_of_system
+from telegraft.harness.systems.clusters.system_cluster import _create_sites
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.service.adapter import scratch_patterns
+from telegraft.harness.systems.tests.scripted_system import params_for
 
 GOOD = """command = "echo $name $id $nodes $peers"
 port = 1
@@ -72,7 +73,7 @@ def test_variables_count_within_a_tier_and_only_the_environment_and_scratch_file
 )
 def test_mistake_in_a_tier_is_named(saved, old, new, message):
     with pytest.raises(SystemUnusable, match=message):
-        params_for(system(), saved(GOOD.replace(old, new)), "", [])
+        params_for(saved(GOOD.replace(old, new)))
 
 
 def test_shell_syntax_in_a_tier_is_refused(saved):
@@ -83,7 +84,7 @@ def test_shell_syntax_in_a_tier_is_refused(saved):
 @pytest.mark.long
 def test_only_tiers_add_targets_and_a_rolling_restart(saved):
     def params(file, *targets):
-        return params_for(system(adapter=file, targets=targets), file, "", [], adapter_faults=["all"])
+        return params_of_system(file, "", [], {"seed": 1, "targets": targets}, ["all"])
 
     tiered = params(saved(GOOD), "db", "node")
     assert "rolling-restart" in tiered.faults
@@ -91,7 +92,7 @@ def test_only_tiers_add_targets_and_a_rolling_restart(saved):
 
     plain = saved(GOOD.partition("[tier")[0], "plain.toml")
     assert "rolling-restart" not in params(plain).faults
-    with pytest.raises(SystemUnusable, match="invalid target 'node'"):
+    with pytest.raises(BadParameter, match="invalid target 'node'"):
         params(plain, "node")
-    with pytest.raises(SystemUnusable, match="all, node, db, worker"):
+    with pytest.raises(BadParameter, match="all, node, db, worker"):
         params(tiered.adapter, "cache")

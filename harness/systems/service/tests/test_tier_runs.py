@@ -157,7 +157,7 @@ def test_reads_that_return_one_page_are_not_lost_writes(flags):
 def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
     text = application(db="fragile", more="restart = true", patience_s=USED_UP_PATIENCE_S)
     options = ["--faults=kill", "--targets=db", "--duration=2", *BRIEF_OUTAGES, *LIGHT_LOAD]
-    waits = {"faults.outage.STOPPED_S": 1.0, "faults.nemesis.START_S": 1.0, "run.phases.WARM_UP_S": 3.0}
+    waits = {"faults.outage.STOPPED_S": 1.0, "faults.nemesis.START_S": 1.0, "run.fault_phase.WARM_UP_S": 3.0}
     record = run_harness(flags(text, *options), constants=IDLE_TIER | waits)
     assert record["anomaly"] == "failed-restart"
 

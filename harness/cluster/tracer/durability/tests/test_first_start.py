@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from telegraft.harness.checks.nodes.disks import power_loss_keys, problems
 from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES
 from telegraft.harness.cluster.tracer.tests.traced_programs import proceed
-from telegraft.harness.run.disk_findings import power_loss_keys, problems
 
 OLD = b"defaults"
 

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from telegraft.harness.checks.nodes.disks import hints
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.cluster.tracer.messages import Loss, TracerStatus
-from telegraft.harness.run.disk_findings import hints
 
 
 def files_after_loss(disk, *, is_after_timer=True):

@@ -1,0 +1,1 @@
+"""Builds the cluster of a ``System``, with proxies on its links. Start at ``system_cluster``."""
