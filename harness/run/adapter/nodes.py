@@ -60,6 +60,8 @@ class AdapterUnderTest(SystemUnderTest[SystemParams, SystemCluster]):
         for site in cluster.sites.values():
             if site.trace is not None:
                 site.trace.unlink(missing_ok=True)
+        if isinstance(self.adapter, DescribedService):
+            self.adapter.forget_clients()
 
     def without_nodes(self) -> SystemCluster:
         return SystemCluster({}, Links({}), {}, {})

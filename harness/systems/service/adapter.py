@@ -249,6 +249,12 @@ class DescribedService(System):
         for client in self._clients:
             client.close()
 
+    def forget_clients(self) -> None:
+        """End the clients for good. Their commands may have ``plain_paths`` that no longer exist."""
+        self.stop_clients()
+        self._clients.clear()
+        self._idle.clear()
+
     @property
     def client_start_s(self) -> float:
         """The shortest time that a client program has needed for its first response."""

@@ -12,8 +12,11 @@ import pytest
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member
 from telegraft.harness.crash_images.reproduction.node_script import SCRIPT, Launch
+from telegraft.harness.run.run_setup import params_of_system
+from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.systems.service.adapter import adapter_for, scratch_patterns
 from telegraft.harness.systems.service.commands import Call
+from telegraft.harness.systems.service.description import HEALTHY
 from telegraft.harness.systems.service.plain_paths import SPECIAL, PlainPaths
 from telegraft.harness.systems.service.tests.test_set_up_mistakes import HTTP, STORE
 from telegraft.harness.systems.system import Site
@@ -116,6 +119,26 @@ async def test_a_file_that_a_program_creates_above_the_link_is_kept(service, fol
     system.plain_paths.close()
     assert (folder.parent / "shared/data").read_text() == "kept\n"
     assert not root.exists()
+
+
+@pytest.mark.long
+async def test_a_client_program_starts_when_the_run_has_replaced_its_cluster(namespaces, folder, tmp_path):
+    (folder / "client.sh").write_text("""while read request; do echo '{"type": "ok", "value": true}'; done""")
+    (folder / "app.toml").write_text('command = "true"\nport = 80\nclient = "sh $here/client.sh"')
+    run = idle_run(params_of_system(str(folder / "app.toml"), "", [], {"seed": 1}), tmp_path / "runs")
+    (run.state.folder.path / "nodes").mkdir(exist_ok=True)
+    system = run.system.adapter
+
+    async def is_healthy():
+        with closing(system.plain_paths):
+            try:
+                return await system._query(site_in(folder), HEALTHY)
+            finally:
+                system.stop_clients()
+
+    assert await is_healthy()
+    run.system.discard(run.state.cluster)
+    assert await is_healthy()
 
 
 def test_a_file_above_the_link_never_replaces_a_real_one(folder, tmp_path, monkeypatch):
