@@ -1,7 +1,7 @@
 """Adds to the result of a run with ``--system`` what was tested, the calls of a violation, and what to try next."""
 
 import sys
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 
 from linearizability.explanation.explanation import MAX_CORE_SIZE
@@ -23,7 +23,10 @@ SET_UP_AGAIN = "after the faults no operation succeeded, so `set_up` was run aga
 
 
 class SystemSummary(SystemCheck):
-    def __init__(self, run: SystemView, system: System, version: str, possible_faults: Collection[str]) -> None:
+    def __init__(
+        self, run: SystemView, system: System, version: Callable[[], str], possible_faults: Collection[str]
+    ) -> None:
+        """The ``version`` is not known yet, unless the run has a cluster."""
         super().__init__(run, system)
         self._version = version
         self._possible_faults = possible_faults
@@ -43,7 +46,7 @@ class SystemSummary(SystemCheck):
         params = self.params
         description = SystemDescription(
             name=self.system.name or registry.display_name(params.adapter),
-            version=self._version,
+            version=self._version(),
             model=params.model,
             options=params.all_options,
             uncut=list(self.system.uncut),

@@ -92,7 +92,7 @@ def check_of(kind, cluster=None, system=None, **params):
 
 def clients_of(run, system):
     """Return the clients of the run, which have all its checks."""
-    return AdapterClients(run, system, "", Restarts(run))
+    return AdapterClients(run, system, lambda: "", Restarts(run))
 
 
 def beside(check, kind):

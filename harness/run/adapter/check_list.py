@@ -1,5 +1,6 @@
 """Lists the checks of a run with ``--system``. Their order does not affect the verdict."""
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from telegraft.harness.checks.commands.actions import Actions
@@ -56,7 +57,7 @@ class CheckList(NamedTuple):
     copier: RequestCopier | None
 
 
-def checks_of(run: SystemState, system: System, version: str, restarts: Restarts) -> CheckList:
+def checks_of(run: SystemState, system: System, version: Callable[[], str], restarts: Restarts) -> CheckList:
     workload = system.workload()
     is_toml_file = isinstance(system, DescribedService)
     is_built_in = type(workload) in map(type, WORKLOADS.values())  # a subclass's keys may mean something else

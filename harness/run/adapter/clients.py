@@ -3,7 +3,7 @@
 import json
 import math
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
@@ -49,7 +49,7 @@ BACKLOG_SHARE = 0.2
 class AdapterClients(Clients[SystemParams, SystemCluster]):
     workload: KeyedWorkload  # from ``begin`` on
 
-    def __init__(self, state: SystemState, system: System, version: str, restarts: Restarts) -> None:
+    def __init__(self, state: SystemState, system: System, version: Callable[[], str], restarts: Restarts) -> None:
         self._list = checks_of(state, system, version, restarts)
         super().__init__(state, self._list.checks)
         self._system = system

@@ -70,4 +70,4 @@ class AdapterUnderTest(SystemUnderTest[SystemParams, SystemCluster]):
         return SystemObserver(cluster, self.adapter, self.params, recorder, self.time_scale)
 
     def clients(self, run: RunState[SystemParams, SystemCluster], restarts: Restarts) -> AdapterClients:
-        return AdapterClients(run, self.adapter, self._version, restarts)
+        return AdapterClients(run, self.adapter, lambda: self._version, restarts)

@@ -25,7 +25,7 @@ from telegraft.harness.run.one_run import write_report
 from telegraft.harness.run.phases import Run
 from telegraft.harness.run.run_setup import params_of_system
 from telegraft.harness.run.supervisor import NoNodeLeft
-from telegraft.harness.run.tests.conclusion import check_in, fail_with, idle_run, set_course
+from telegraft.harness.run.tests.conclusion import check_in, concluded, fail_with, idle_run, set_course
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.systems.clusters import system_cluster
 from telegraft.harness.systems.tests import small_system
@@ -212,3 +212,14 @@ async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, 
     assert (run.state.supervisor.doubts, run.state.crashes) == ([], [])
     assert run.state.recorder.operations_succeeded > 0
     assert "already in use" in (run.state.folder.path / "nodes-first-attempt/1.log").read_text()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="--system requires Linux")
+async def test_the_verdict_has_the_version_of_a_system_whose_cluster_cannot_be_created(tmp_path, monkeypatch):
+    monkeypatch.setattr("telegraft.harness.run.adapter.nodes.prepare", AsyncMock(side_effect=NodeFailed("no image")))
+    run = idle_run(params_of_system(small_system.__file__, "", [], {"seed": 1}), tmp_path)
+    run.system.adapter.version = "v2"
+    await run.test_cluster()
+
+    _, record = concluded(run)
+    assert (record["verdict"], record["system"]["version"]) == ("unknown", "v2")
