@@ -1,7 +1,7 @@
 """Everything that makes a run invalid: one class for each kind of violation, and their ranking.
 
-A run is invalid if its history is, or if a check yields one of these, unless a mistake in the set-up explains that.
-Their codes and fields are public, unlike their words.
+A run is invalid if its history is, or if it finds one of these, unless a mistake in the set-up explains that. A
+``Loss`` only describes an invalid history. The codes and fields are public, unlike the words.
 
 A violation keeps what it quotes, such as a node's error, in fields. Each output asks it for the words that it needs.
 """

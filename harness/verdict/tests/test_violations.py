@@ -88,7 +88,8 @@ def outputs(result):
 
 def test_every_kind_has_an_example():
     kinds = {kind for kind in KINDS.values() if issubclass(kind, Violation)}
-    assert kinds - set(map(type, LOSSES + OTHERS)) == {violations.InvalidHistory, violations.OtherViolation}
+    missing = kinds - set(map(type, LOSSES + OTHERS))
+    assert missing == {violations.InvalidHistory, violations.OtherViolation}, "add one to OTHERS, in the order of RANKS"
 
 
 @pytest.mark.parametrize("violation", LOSSES + OTHERS, ids=lambda violation: violation.code)
