@@ -16,7 +16,7 @@ from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, 
 from linearizability.__main__ import main
 from linearizability.models import find
 from linearizability.models.counter.subset_sums import SubsetSums
-from linearizability.models.final_reads import ASSUMED_FINAL
+from linearizability.models.final_reads import ASSUMED_FINAL, ONLY_SEEN
 from linearizability.models.keyed import Keyed
 from linearizability.recording import Recording
 from linearizability.report.minimal_history import to_json_lines
@@ -193,6 +193,19 @@ def test_some_key_needs_an_effective_add():
         Verdict.VALID,
         ("no update took effect in 1 of 2 keys, such as key 'b'",),
     )
+
+
+def test_a_warning_that_holds_only_for_some_keys_names_one():
+    def warnings(*calls):
+        return check(
+            Keyed(find("eventual-set"), "key"), in_sequence([call for of_key in calls for call in of_key])
+        ).warnings
+
+    good = keyed("a", add(1), final([1]))
+    b, c = (keyed(key, add(1, INFO), final([1])) for key in "bc")
+    assert warnings(b, c) == (ONLY_SEEN,)
+    assert warnings(good, b) == (f"in key 'b': {ONLY_SEEN}",)
+    assert warnings(good, b, c) == (f"in key 'b' and 1 other: {ONLY_SEEN}",)
 
 
 def test_each_class_has_an_example_from_some_key():
