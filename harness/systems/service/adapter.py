@@ -337,13 +337,16 @@ class DescribedService(System):
 
     async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         can_ask = self.description.client or HEALTHY in self.description.http  # a file with ``load`` needs neither
-        for site in sites.values():
+        errors = []
+        for site in sites.values():  # all of them, since the request to a later one may be what heals the others
             try:
                 await self._require_listener(site.bind_host)
                 if can_ask:
                     await self._require_healthy(site)
             except (NotDone, UnknownOutcome) as error:
-                raise NotDone(f"{site.host_name}: {error}") from error
+                errors.append(f"{site.host_name}: {error}")
+        if errors:
+            raise NotDone(errors[0])
 
         if self.model != LOAD:
             for site in sites.values():

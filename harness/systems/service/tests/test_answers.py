@@ -382,6 +382,15 @@ async def test_cluster_is_healthy_only_if_every_node_says_so(tmp_path, client):
                     assert request.request in str(refusal.value)
 
 
+async def test_every_node_is_asked_although_the_first_is_unhealthy(tmp_path):
+    async with local_service(tmp_path, "register", http_table(), nodes=2) as service:
+        for node in service.nodes.values():
+            node.always(http_response(503, "no table"))
+        with pytest.raises(NotDone, match="node1"):
+            await service.system.is_healthy(service.sites)
+        assert [len(node.requests) for node in service.nodes.values()] == [1, 1]
+
+
 async def test_a_failed_health_check_does_not_show_its_query_string(tmp_path):
     table = http_table().replace("POST /healthy", "POST /healthy?token=secret")
     async with local_service(tmp_path, "register", table) as service:
