@@ -5,10 +5,11 @@ rules of evidence.
 
 The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
 
-A member of a cluster may instead wait for ever. ``telegraft.harness.crash_images.recovery.stuck_members`` examines
-those first.
+A member of a cluster may instead wait for ever, or refuse its clients after any fault.
+``telegraft.harness.crash_images.recovery.stuck_members`` examines those first.
 """
 
+import math
 import time
 from collections import defaultdict
 from collections.abc import Iterator
@@ -18,18 +19,20 @@ from typing import Any
 import msgspec
 import trio
 
+from linearizability.shared_output.formatting import NS_PER_S
 from telegraft.harness.checks.check import Found
 from telegraft.harness.checks.history_calls import recorded_calls, recorded_faults
 from telegraft.harness.checks.nodes.failed_restarts import Restarts, describe_failure, with_stop
 from telegraft.harness.checks.system_check import SystemCheck, SystemView
 from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.crash_images.recovery.refusals import Refusal, refusing_members
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, is_refusal
 from telegraft.harness.crash_images.recovery.stuck_members import StuckMembers
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.findings import FaultNote, StallNote
-from telegraft.harness.verdict.violations import FailedRestart
+from telegraft.harness.verdict.violations import FailedRestart, RefusingMember
 from telegraft.harness.workloads.workload import FINAL_READ, Request
 
 UPDATES = None
@@ -48,7 +51,7 @@ class UnreadableNodes(SystemCheck):
         super().__init__(run, system)
         self._restarts = restarts
         self._deadline = deadline
-        self._found: list[FailedRestart] = []
+        self._found: list[FailedRestart | RefusingMember] = []
         self._notes: list[FaultNote | StallNote] = []
         self._down_at: dict[int, int] = {}
         self._outages: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # as indices of the history
@@ -73,7 +76,8 @@ class UnreadableNodes(SystemCheck):
         await self._start_crashed()  # a node that exits at its first request may have ended the run early
 
     def judge(self, history: HistoryCheck) -> Found:
-        yield from (with_stop(failure, self.run) for failure in self._found)
+        for failure in self._found:
+            yield with_stop(failure, self.run) if isinstance(failure, FailedRestart) else failure
         yield from self._notes
 
     async def _start_crashed(self) -> None:
@@ -83,10 +87,14 @@ class UnreadableNodes(SystemCheck):
     async def _examine_crashed(self) -> None:
         nodes = [self.cluster.nodes[number] for number in sorted(self.cluster.sites.keys() - self._restarts.excused)]
         crashed = [node for node in nodes if self._restarts.has_only_crashed(node)]
-        suspects = self._absent_members(crashed)
-        if suspects and any(node.crashed for node in self.cluster.nodes.values()):
+        absent = self._absent_members(crashed)
+        refusing = self._refusing_members(nodes)
+        for node in crashed:  # one that has served since its crash may only be unable to read a part of its data
+            if node.node_id in refusing.keys() - absent.keys() and self._fails_since_crash(node.node_id):
+                del refusing[node.node_id]
+        if (absent or refusing) and any(node.crashed for node in self.cluster.nodes.values()):
             await self._start_crashed()  # the controls leave it without its peers
-        async with aclosing(StuckMembers(self.run, self.system, suspects)) as members:
+        async with aclosing(StuckMembers(self.run, self.system, absent, refusing)) as members:
             if members.suspects:
                 await self._examine_members(members)
             if members.found:
@@ -107,16 +115,47 @@ class UnreadableNodes(SystemCheck):
             has_served_since = recorder.replies_by_node[number] != self._replies_at_restart.get(number)
             if node.state != "up" or has_served_since:
                 continue
-            if excuse := self._excuse(node):
+            if excuse := self._excuse(node) if number in self._updates_at_crash else "it had not served before":
                 self._add_to_reason(f"Since its last crash, {node.label} has not served, but {excuse}")
             else:
                 absent[number] = recorder.ledger.updates - self._updates_at_crash[number]
         return absent
 
+    def _refusing_members(self, nodes: list[SupervisedNode]) -> dict[int, Refusal]:
+        """Return the running members that served before the faults, and refuse their clients without an excuse."""
+        workload = self.run.course.workload
+        assert workload is not None
+        found = refusing_members(self.run.folder.history, {*workload.reads, FINAL_READ})
+        refusing = {}
+        for node in nodes:
+            refusal = found.get(node.node_id)
+            if refusal is None or node.state != "up" or node.may_exit:
+                continue
+            if excuse := self._excuse(node) or self._broken_call(node, refusal):
+                self._add_to_reason(f"Clients are refused by {node.label}, but {excuse}")
+            else:
+                refusing[node.node_id] = refusal
+        return refusing
+
+    def _broken_call(self, node: SupervisedNode, refusal: Refusal) -> str:
+        """A command that drains a member, for example, may not have got as far as putting it back.
+
+        A call is only a victim of the member if that was already failing, and no fault could be the reason.
+        """
+        actions = self.params.actions
+        faults = [fault for fault in recorded_faults(self.run.folder.history) if fault.family not in actions]
+        for call in self.run.actions.broken_calls:
+            began_ns = call.began_s * NS_PER_S
+            ended_ns = call.ended_s * NS_PER_S
+            if call.node != node.node_id or ended_ns < refusal.served_ns:
+                continue
+            has_met_fault = any(fault.start <= ended_ns and began_ns <= (fault.end or math.inf) for fault in faults)
+            if began_ns <= refusal.failed_ns or has_met_fault:
+                return f"a call of the action {call.action} has failed on it, and may have left it so"
+        return ""
+
     def _excuse(self, node: SupervisedNode) -> str:
         """Return what else may keep a member from serving, or ""."""
-        if node.node_id not in self._updates_at_crash:
-            return "it had not served before"
         if node.clock is not None:
             return "the run has clock steps"
         for fault in recorded_faults(self.run.folder.history):

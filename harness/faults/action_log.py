@@ -15,6 +15,15 @@ class Removal(NamedTuple):
     others: int = 0  # how many other members may have lacked data then
 
 
+class BrokenCall(NamedTuple):
+    """A call of ``run`` has failed or was ended, and may have left its member in any state."""
+
+    action: str
+    node: int
+    began_s: float
+    ended_s: float
+
+
 @dataclass
 class ActionLog:
     now_s: Callable[[], float] = float
@@ -23,6 +32,7 @@ class ActionLog:
     successes: Counter[str] = field(default_factory=Counter)
     failures: dict[str, str] = field(default_factory=dict)
     """The last error of each action's commands."""
+    broken_calls: list[BrokenCall] = field(default_factory=list)
     removals: list[Removal] = field(default_factory=list)
     changed_files: set[str] = field(default_factory=set)
     """The actions whose ``while_down`` has changed any file of a member."""
@@ -31,5 +41,7 @@ class ActionLog:
     without_copy: set[int] = field(default_factory=set)
     """The members whose files were removed, until a digest shows that they have the data again. One that forwards its
     requests serves without it."""
+    has_left_out_kill: bool = False
+    """Whether the closing kill was left out, because a member was not sound."""
     obstacle: str = ""
     """Why the schedule has ended at an action."""

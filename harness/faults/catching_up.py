@@ -1,4 +1,4 @@
-"""Waits until the members of a cluster have caught up, so that one of them may lose its data.
+"""Waits until the members of a cluster have caught up, so that one of them may lose its data, or all restart.
 
 They count as caught up once the cluster is healthy, each has served a client, and the clients have rested for a moment.
 A member that forwards requests serves without the data, so their digests must then be equal too, if they have any.
@@ -43,6 +43,14 @@ async def have_caught_up(members: tuple[int, ...], target: Target, operations: O
     with target.resting():
         await drain(target)
         return await target.wait_until_equal()
+
+
+async def is_sound(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+    """Wait until these members have caught up and show all data. Return False if they do not."""
+    if not await have_caught_up(members, target, operations):
+        return False
+    with target.resting():
+        return await target.shows_everything()
 
 
 async def _have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:

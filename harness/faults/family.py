@@ -164,6 +164,8 @@ class Target:
     """Returns whether the cluster has become healthy in time."""
     wait_until_equal: Callable[[], Awaitable[bool]] = assume_success
     """The same for equal digests, if the members have any."""
+    shows_everything: Callable[[], Awaitable[bool]] = assume_success
+    """Returns whether the reads through each node, and a file's ``check``, find nothing amiss. Clients must rest."""
     has_reached: Callable[[Entry], bool] = lambda fault: True
     """Returns whether a kill or a pause has reached the servers of its victims, as far as is known."""
     patience_s: float = 0.0

@@ -17,7 +17,7 @@ from telegraft.harness.report.crash_findings import findings_of
 from telegraft.harness.report.recorded_run import RecordedRun
 from telegraft.harness.verdict.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
 from telegraft.harness.verdict.result import FAILED_SYNCS
-from telegraft.harness.verdict.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
+from telegraft.harness.verdict.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs, RefusingMember
 
 TRACE_PURPOSE = "This finds the first step that violates the specification, if there is one."
 
@@ -59,7 +59,7 @@ def _copies(run: RecordedRun) -> Html:
 
 
 def _stuck_members(run: RecordedRun) -> Html:
-    """Render where to find the files and the output of each member that cannot rejoin."""
+    """Render where to find the files and the output of each member that cannot rejoin, or refuses its clients."""
     folder = run.relocation.location / "nodes"
     steps = EMPTY
     for violation in run.verdict.coded_violations:
@@ -69,6 +69,12 @@ def _stuck_members(run: RecordedRun) -> Html:
                 t"<li><p>Look for what the crash has left in <code>{files}/</code>, such as a temporary file or a "
                 t"marker. The output of {violation.name} after its last restart is in "
                 t"<code>{files}.recovery.txt</code>.</p></li>"
+            )
+        elif isinstance(violation, RefusingMember):
+            files = folder / str(violation.node)
+            steps += html(
+                t"<li><p>Read the end of <code>{files}.log</code>. The output of {violation.name} after its restart "
+                t"is in <code>{files}.recovery.txt</code>.</p></li>"
             )
     return steps
 

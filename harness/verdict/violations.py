@@ -22,6 +22,7 @@ IMPOSSIBLE_STEP = "impossible-step"
 LOST_WRITE = "lost-write"
 NON_DURABLE_READ = "non-durable-read"
 NOT_DETERMINISTIC = "not-deterministic"
+REFUSING_MEMBER = "refusing-member"
 TWO_LEADERS = "election-safety"
 
 # The anomalies of an ``OtherViolation``, which the checks of the chat find outside its history.
@@ -480,6 +481,38 @@ class FailedRestart(Violation, code=FAILED_RESTART):
         return [self.claim, self.explanation]
 
 
+class RefusingMember(Violation, code=REFUSING_MEMBER):
+    """The member with the ``name`` served before the faults. After they had healed, it gave its clients the error
+    ``answer`` for all of ``patience_s``, without a sign of progress, while its peers served. ``error`` is a line of its
+    log or empty, and ``is_cured`` says whether it served again after a restart."""
+
+    name: str
+    patience_s: float
+    answer: str
+    error: str
+    is_cured: bool
+
+    @property
+    def title(self) -> str:
+        return "a member refuses its clients"
+
+    @property
+    def claim(self) -> str:
+        return f"{self.name} still refuses its clients {self.patience_s:g} s after the faults, while its peers serve"
+
+    @property
+    def explanation(self) -> str:
+        return sentences(
+            f"It makes no progress, {'until it is restarted' if self.is_cured else 'even after a restart'}",
+            f"A client gets: {self.answer}",
+            self.error and f"Its log: {self.error}",
+        )
+
+    @property
+    def opening(self) -> list[str]:
+        return [self.claim, self.explanation]
+
+
 RANKS: Sequence[type[Violation]] = (
     Loss,
     InvalidHistory,
@@ -490,6 +523,7 @@ RANKS: Sequence[type[Violation]] = (
     CrashImage,
     TwoLeaders,
     FailedRestart,
+    RefusingMember,
 )
 """The first violation leads the verdict. What clients saw comes before what only the harness saw."""
 

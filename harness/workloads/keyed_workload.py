@@ -285,6 +285,27 @@ class KeyedWorkload:
         client = Client(substream(self._params.seed, "control"), number, pool=control_pool(lender.client.pool))
         return Lane(client, lender.caller, is_control=True)
 
+    async def shows_everything(self) -> bool:
+        """While the clients rest, read every key through each node. Return whether none fails or keeps lagging.
+
+        None of these reads is final, and a queue is left as it is.
+        """
+        while self._recorder.in_flight:  # noqa: ASYNC110
+            await trio.sleep(POLL_S)
+        reads = self._final_reads()
+        if not reads or self._workload.read_removes:
+            return True
+        if not self._wait:
+            return await self._wait_for_agreement() if self._workload.settle_s else not await self._read_keys(reads)
+
+        self._wait.backlog.forget_reads()
+        self._is_settling = True
+        try:
+            await self._wait_for_backlog(self._wait, reads)
+        finally:
+            self._is_settling = False
+        return not self._wait.backlog.unsettled(reads, self.nodes)
+
     # --- after the faults ---
 
     async def run_one_client(self, actions: int) -> None:
@@ -424,13 +445,15 @@ class KeyedWorkload:
         """Return the read of each key that was used."""
         return {key: read for key in self.used_keys if (read := self._workload.read_request(key))}
 
-    async def _wait_for_agreement(self) -> None:
-        """Give an eventually consistent system time to converge. If it does not, the final reads show that."""
+    async def _wait_for_agreement(self) -> bool:
+        """Give an eventually consistent system time to converge, and return whether it has."""
         await trio.sleep(self._workload.settle_s)
         with self._move_on_after(AGREEMENT_TIMEOUT_S):
             for read in self._final_reads().values():
                 while not await self._nodes_agree(read):  # noqa: ASYNC110 (it polls other processes)
                     await trio.sleep(AGREEMENT_POLL_S)
+            return True
+        return False
 
     async def _wait_for_backlog(self, wait: BacklogWait, reads: Mapping[Any, Request]) -> None:
         """Read the keys that lack acknowledged adds until they have them. Nodes with one database agree without."""

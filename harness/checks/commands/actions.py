@@ -17,6 +17,8 @@ from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.findings import (
     NEVER_LOSSES,
     Excuse,
+    FaultNote,
+    NotChecked,
 )
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
 from telegraft.harness.verdict.warnings import ActionChangedNothing
@@ -50,6 +52,9 @@ class Actions(SystemCheck):
         log = self.run.actions
         if log.obstacle:
             yield doubts.NotCaughtUp(detail=joined(log.obstacle, MAY_REFUSE if log.unsettled else ""))
+        if log.has_left_out_kill:
+            yield FaultNote("the kill after the actions was left out, because it might have cured a member")
+            yield NotChecked("a restart after the actions, since a member did not serve or show all data in time")
         for name in self.params.actions if self._have_faults_begun else ():
             if not log.successes[name]:
                 yield doubts.ActionNeverSucceeded(action=name, detail=log.failures.get(name, ""))

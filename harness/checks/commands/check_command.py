@@ -137,6 +137,13 @@ class CheckCommand(ServiceCheck):
         """Repeat the command through a node until it passes."""
         return await self._repeat(partial(self._call, node), limit_s)
 
+    async def comes_to_pass(self, nodes: Collection[int]) -> bool:
+        """Return whether the command, if there is one, passes in time through each of these nodes."""
+        for node in nodes if self.system.description.check else ():
+            if isinstance(await self.wait_for_pass(node, self.system.patience_s), Complaint):
+                return False
+        return True
+
     async def _repeat(
         self, make_call: Callable[[], Awaitable[CheckCall]], limit_s: float, *, is_strict: bool = False
     ) -> CheckCall | Complaint:

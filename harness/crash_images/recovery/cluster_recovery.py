@@ -233,7 +233,7 @@ class ClusterRecovery(Recovery):
         with self._standing_in():
             result = await rejoining.examine(member, self._system.patience_s, self._cluster.links)
         match result.outcome:
-            case "rejoined" if not result.was_restarted:
+            case "rejoined" if not result.before_restart:
                 return None
             case "exits" if self.is_supervised:
                 return None

@@ -60,7 +60,7 @@ class Rejoining(NamedTuple):
     """What was seen, without a subject, such as "may still be catching up after 20 s: its memory grows"."""
     error: str = ""
     """Why it exits. If it is stuck, the most telling line of its logs, if there is one."""
-    was_restarted: bool = False
+    before_restart: Rejoining | None = None
 
 
 async def examine(
@@ -83,7 +83,7 @@ async def examine(
         member = member._replace(node=successor())
     second = await _Wait(member, patience_s, links).run(starts=True)
     member.node.failures.clear()  # the result has the error
-    return second._replace(sentence=f"was restarted once more, and {second.sentence}", was_restarted=True)
+    return second._replace(sentence=f"was restarted once more, and {second.sentence}", before_restart=first)
 
 
 async def poll(question: Question, node: SupervisedNode, limit_s: float) -> bool:

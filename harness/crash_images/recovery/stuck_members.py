@@ -1,7 +1,11 @@
-"""Examines the members that a run's crashes have left running, but not serving, and runs the controls.
+"""Examines the members that a run's faults have left running, but not serving, and runs the controls.
 
-``telegraft.harness.crash_images.recovery.rejoining`` decides whether a member is stuck. Two controls then show that its
-files are the cause, and not its command, the clients or the harness:
+``telegraft.harness.crash_images.recovery.rejoining`` decides whether a member is stuck. If it has refused every call,
+and serves after a restart, the cause was in its process. Timeouts count only against a member that has not served
+since a crash, and only if a restart does not help.
+
+If it does not, two controls show that the member's files are the cause, and not its command, the clients or the
+harness:
 
 1. A peer that serves is killed, and serves again after its restart.
 2. The member joins from an empty directory. It is killed, misses as many updates as in the run, and serves again.
@@ -18,19 +22,21 @@ from functools import partial
 
 import trio
 
-from linearizability.shared_output.formatting import visible
+from linearizability.shared_output.formatting import NS_PER_S, visible
+from telegraft.harness.checks.commands.check_command import faults_between
 from telegraft.harness.checks.nodes.failed_restarts import describe_failure, run_control, stop_quietly
 from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery import rejoining
+from telegraft.harness.crash_images.recovery.refusals import Refusal, turns_away
 from telegraft.harness.crash_images.recovery.rejoining import Member, Rejoining
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import System
-from telegraft.harness.verdict.violations import REJOIN, FailedRestart
+from telegraft.harness.verdict.violations import REJOIN, FailedRestart, RefusingMember
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.keyed_workload import progress_key
 from telegraft.harness.workloads.workload import Client, Request
@@ -43,27 +49,34 @@ UPDATE_STEPS = 4
 
 CONTROL_STEPS = 2 + UPDATE_STEPS
 
+REFUSAL_S = 0.5
+"""A call that takes longer to fail may have met a time limit of its client, whatever its error says."""
+
 REFUSES_EMPTY = "exits in an empty directory"
 """The result of the second control that neither excuses nor blames the member."""
 
 
 class StuckMembers:
-    """Examines the ``suspects``, which map each member to the number of updates that it has missed.
+    """Examines the ``refusing`` members, and those that are ``absent`` since a crash and have missed so many updates.
 
     Until ``aclose``, the cluster has stand-ins for the nodes that were restarted.
     """
 
-    def __init__(self, run: SystemView, system: System, suspects: Mapping[int, int]) -> None:
+    def __init__(
+        self, run: SystemView, system: System, absent: Mapping[int, int], refusing: Mapping[int, Refusal]
+    ) -> None:
         assert run.course.workload is not None
         cluster = run.cluster
-        self.found: list[FailedRestart] = []
-        """Describes each member that cannot rejoin."""
+        self.found: list[FailedRestart | RefusingMember] = []
         self.seen: list[str] = []
         """Says why each other member is no violation."""
         self._run = run
         self._system = system
         self._cluster = cluster
-        self.suspects = suspects
+        self.suspects = {number: refusal.missed for number, refusal in refusing.items()} | dict(absent)
+        self._absent = absent
+        self._refusing = dict(refusing)  # a member is removed if a call fails in another way before its restart
+        self._refusals: dict[int, str] = {}  # the last error of each of them before that restart
         self._originals = dict(cluster.nodes)
         self._step_s = CONTROL_SHARE * system.patience_s
         self._reads = run.course.workload.reads
@@ -91,10 +104,14 @@ class StuckMembers:
         return rejoining.LONGEST_PATIENCES * self._system.patience_s + controls_s
 
     async def examine(self) -> None:
-        labels = " and ".join(self._originals[number].label for number in self.suspects)
-        self._run.progress.enter(f"checking whether a crash keeps {labels} from rejoining")
         if isinstance(self._system, DescribedService):
             self._system.replace_clients()  # the crash may have broken a client program for good
+        await self._drop_serving()
+        if not self.suspects:
+            return
+
+        labels = " and ".join(self._originals[number].label for number in self.suspects)
+        self._run.progress.enter(f"checking whether the faults keep {labels} from serving")
         if not await self._peers_serve(self._update):
             self.seen.append(f"No majority of the nodes serves, so {labels} may only lack peers")
             return
@@ -110,8 +127,11 @@ class StuckMembers:
 
         stuck = {}
         for number, result in sorted(results.items()):
-            if result.outcome == "stuck":
+            has_refused = number in self._refusing and (result.before_restart or result).outcome == "stuck"
+            if result.outcome == "stuck" and (has_refused or number in self._absent):
                 stuck[number] = result
+            elif result.outcome == "rejoined" and has_refused:
+                self.found.append(self._describe_refusal(number, result))
             else:
                 self._note(number, result)
         if not stuck:
@@ -122,6 +142,13 @@ class StuckMembers:
         else:
             self.seen.append(f"In a further test, the peers of {labels} stopped accepting updates")
 
+    async def _drop_serving(self) -> None:
+        """The last error of a member may have come from an old connection. It then counts as a peer of the others."""
+        for number in sorted(self._refusing.keys() - self._absent.keys()):
+            if await self._serves(number) or await self._serves(number):
+                del self.suspects[number]
+                self._refusing.pop(number, None)
+
     async def _examine(self, number: int) -> Rejoining:
         node = self._originals[number]
         node.on_state_change = lambda state: None  # this kill is no fault
@@ -129,7 +156,11 @@ class StuckMembers:
         answer = partial(self._answers.__getitem__, number)
         peers_serve = partial(self._peers_serve, self._read)  # an update would be news for another suspect
         member = Member(node, directory, partial(self._serves, number), peers_serve, answer)
-        successor = partial(self._stand_in, number, ".recovery.txt")
+
+        def successor() -> SupervisedNode:
+            self._refusals[number] = self._answers[number]
+            return self._stand_in(number, ".recovery.txt")
+
         return await rejoining.examine(member, self._system.patience_s, self._cluster.links, successor)
 
     async def _conclude(self, stuck: Mapping[int, Rejoining]) -> None:
@@ -142,8 +173,28 @@ class StuckMembers:
                 excuse = await self._restart_peers(peers)
             if excuse:
                 self._note(number, result._replace(sentence=f"{result.sentence}. But {excuse}"))
-            else:
+            elif number in self._absent:
                 self.found.append(describe_failure(self._originals[number], REJOIN, result.error, answers[number]))
+            else:
+                self.found.append(self._describe_refusal(number, result))
+
+    def _describe_refusal(self, number: int, result: Rejoining) -> RefusingMember:
+        assert result.before_restart is not None
+        refusal = self._refusing[number]
+        faults = faults_between(self._run.folder.history, refusal.served_ns, refusal.failed_ns)
+        served_s = refusal.served_ns / NS_PER_S
+        return RefusingMember(
+            node=number,
+            name=self._originals[number].label,
+            patience_s=self._system.patience_s,
+            answer=self._refusals[number],
+            error=result.before_restart.error,
+            is_cured=result.outcome == "rejoined",
+            since_s=served_s,
+            at_s=refusal.failed_ns / NS_PER_S,
+            faults=faults.active,
+            fault_context=f"It last served at {served_s:.1f} s. {faults.sentence}",
+        )
 
     def _note(self, number: int, result: Rejoining) -> None:
         quotation = f" (its log: {result.error})" if result.error else ""
@@ -261,11 +312,18 @@ class StuckMembers:
 
     async def _succeeds(self, caller: SystemCaller, number: int, request: Request) -> bool:
         timeout_s = self._timeouts_s[number]
-        done = await caller.call(request.f, request.recorded, node=number, timeout_s=timeout_s)
+        must_refuse = number in self._refusing and number not in self._refusals
+        limit_s = min(timeout_s, self._step_s) if must_refuse else timeout_s  # a hang must show within the wait
+        began_s = trio.current_time()
+        done = await caller.call(request.f, request.recorded, node=number, timeout_s=limit_s)
+        is_first = not self._answers[number]  # which may have had to start a client program
+        is_prompt = is_first or trio.current_time() - began_s <= REFUSAL_S * self._run.time_scale
         if done.outcome == "ok":
             self._workload.observe(self._client, request, done.reply)
             return True
         self._answers[number] = visible(" ".join(str(done.value["detail"]).split()))
+        if must_refuse and not (is_prompt and turns_away(done.value)):
+            del self._refusing[number]
         if done.value["timed_out"]:  # a member that answers slowly still serves
             self._timeouts_s[number] = max(timeout_s, min(2 * timeout_s, self._step_s))
         return False

@@ -15,7 +15,7 @@ from typing import Any
 
 import trio
 
-from telegraft.harness.faults.action_log import Removal
+from telegraft.harness.faults.action_log import BrokenCall, Removal
 from telegraft.harness.faults.activity import POLL_S
 from telegraft.harness.faults.catching_up import drain
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault, killed_afterwards
@@ -103,6 +103,7 @@ class CallAction(Action):
             raise FaultMissed("no member was up")
 
         failure: FaultMissed | None = FaultMissed(f"it had not ended {AFTER_KILL_S:g} s after its member went down")
+        began_s = log.now_s()
         log.running.add(self.name)
         try:
             async with trio.open_nursery() as nursery:
@@ -115,6 +116,8 @@ class CallAction(Action):
                 nursery.cancel_scope.cancel()
         finally:
             log.running.remove(self.name)
+            if failure:
+                log.broken_calls.append(BrokenCall(self.name, member, began_s, log.now_s()))
         if failure:
             raise failure
         log.successes[self.name] += 1

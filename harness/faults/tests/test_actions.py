@@ -1,9 +1,11 @@
 """The nemesis runs actions on a cluster without processes, and the verdict follows from what they have done."""
 
 import io
+import math
 from contextlib import contextmanager
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -227,6 +229,17 @@ async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world, au
     await world.run(plan("compact", "one"), kill(1, 1100, CLOSING), retried=["compact"])
     assert world.events == ["compact without []", "compact without []", "kill without []"]
     assert (world.log.successes, world.log.failures) == ({"compact": 1}, {"compact": "refused"})
+    assert [call[:2] for call in world.log.broken_calls] == [("compact", 2)]
+
+
+@pytest.mark.parametrize("flaw", ["wait_until_healthy", "wait_until_equal", "shows_everything", "a member refuses"])
+async def test_the_closing_kill_is_left_out_if_it_might_cure_a_member(flaw, world, autojump_clock):
+    if flaw == "a member refuses":
+        world.serves_from_s[3] = math.inf
+    else:
+        world.target = replace(world.target, **{flaw: AsyncMock(return_value=False)})
+    await world.run(kill(1, 1100, CLOSING))
+    assert (world.events, world.log.has_left_out_kill) == ([], True)
 
 
 async def test_calls_of_one_action_do_not_overlap(world, autojump_clock):

@@ -53,6 +53,7 @@ class CheckList(NamedTuple):
     reach: SignalReach
     keys: EmptyKeys | None
     control: Control | None
+    check: CheckCommand | None
     digest: DigestCommand | None
     copier: RequestCopier | None
 
@@ -118,4 +119,5 @@ def checks_of(run: SystemState, system: System, version: Callable[[], str], rest
     elif type(workload) is Mix and not workload.increments:
         checks.append(WrittenValues(run, system))
 
-    return CheckList(list(filter(None, checks)), reach, keys, control, digest, doubled.copier if doubled else None)
+    copier = doubled.copier if doubled else None
+    return CheckList(list(filter(None, checks)), reach, keys, control, check, digest, copier)

@@ -152,6 +152,7 @@ class AdapterClients(Clients[SystemParams, SystemCluster]):
             resting=self.workload.resting,
             wait_until_healthy=self._waits.becomes_healthy,
             wait_until_equal=self._wait_until_equal,
+            shows_everything=self._shows_everything,
             has_reached=self._list.reach.has_reached,
             patience_s=self._system.patience_s,
             actions=self.state.actions,
@@ -161,6 +162,13 @@ class AdapterClients(Clients[SystemParams, SystemCluster]):
         having_data = await self._list.digest.wait_until_equal() if self._list.digest else ()
         self.state.actions.without_copy.difference_update(having_data or ())
         return having_data is not None
+
+    async def _shows_everything(self) -> bool:
+        cluster = self.state.cluster
+        self.workload.nodes = sorted(cluster.serving & cluster.sites.keys())
+        if not await self.workload.shows_everything():
+            return False
+        return self._list.check is None or await self._list.check.comes_to_pass(self.workload.nodes)
 
     def time_for_faults_s(self) -> float:
         """A schedule waits for restarts and for a busy machine, so a campaign cannot foresee its length.

@@ -33,9 +33,13 @@ class FinalReads:
         run = self._run
         run.course = replace(run.course, recovery_index=run.recorder.records)
         await self._recover_and_read()
-        if not run.course.liveness and run.params.has_leader and needs_promotion(target):
+        if run.course.liveness or not (run.params.has_leader and needs_promotion(target)):
+            return
+        if await target.wait_until_equal():  # otherwise the restarts might erase a difference
             await self._promote_damaged_node(target)
             await self._recover_and_read()
+        else:
+            run.course = replace(run.course, promotion="no damaged node was made to lead, since the digests differed")
 
     async def _recover_and_read(self) -> None:
         run = self._run

@@ -61,6 +61,7 @@ OTHERS = [
     violations.CrashImage(anomaly="lost-update", reason=ROW, **IMAGE),
     violations.TwoLeaders(term=4, nodes=[1, 2]),
     violations.FailedRestart(node=1, name="node 1", cannot="restart", lost="", error=ROW),
+    violations.RefusingMember(node=2, name="node 2", patience_s=5, answer=ROW, error=ROW, is_cured=True),
 ]
 """In the order of their ranks."""
 

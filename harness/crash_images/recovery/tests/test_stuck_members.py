@@ -15,6 +15,7 @@ from telegraft.harness.cluster.network.proxy import Direction
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.unreadable_nodes import UnreadableNodes
+from telegraft.harness.faults.action_log import BrokenCall
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
@@ -26,6 +27,7 @@ from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.findings import Stall
 from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
 from telegraft.harness.verdict.violations import REJOIN, FailedRestart, ranked
+from telegraft.harness.workloads.workload import Request
 
 PATIENCE_S = 1.0
 EXITS = -1
@@ -57,12 +59,13 @@ class Store(Table):
     patience_s = PATIENCE_S
     updates = 0
     hangs = False
+    gives_up_s = 0
 
     async def ask(self, connection, f, key, value):
         await trio.sleep(0.01)
         node = self.nodes[connection]
         if node.state != "up" or trio.current_time() < node.ready_s or f in self.refuses:
-            await trio.sleep(math.inf if self.hangs else 0)
+            await trio.sleep(math.inf if self.hangs else self.gives_up_s)
             raise NotDone("status 503")
         self.updates += f == "write"
 
@@ -275,6 +278,92 @@ async def test_a_member_is_not_examined_if_something_else_may_explain_it(name, c
     EXCUSES.get(name, id)(check)
     assert await blamed(check) == []
     assert check.cluster.nodes[3].state == "up"
+
+
+def note_call(check, node, outcome="ok", **failure):
+    request = Request("read", "key", None).recorded
+    value = {"reply": None} if outcome == "ok" else {"method": "ask", "detail": "status 503", "timed_out": False}
+    check.run.recorder.invoke(0, "read", request)
+    check.run.recorder.complete(0, outcome, value | {"request": request, "node": node} | failure)
+
+
+async def refusing(crashed, *, delay=lambda node: 0, served=(1, 2, 3), fault="partition", **failure):
+    """Return the check of a cluster whose node 3 has turned its clients away since a fault, but was never killed."""
+    check = await crashed(delay, victims=(), adapter_faults=(AdapterFault("leave", "leave"),))
+    for node in served:
+        note_call(check, node)
+    if fault:
+        hit_by(fault)(check)
+    note_call(check, 3, "fail", **failure)
+    check.cluster.nodes[3].ready_s = NEVER
+    return check
+
+
+@pytest.mark.parametrize("is_cured", [True, False])
+async def test_a_member_that_refuses_after_a_fault_is_blamed(is_cured, crashed, tmp_path, autojump_clock):
+    check = await refusing(crashed, delay=stuck_if_marked)
+    if not is_cured:
+        (tmp_path / "3/mark").touch()
+    assert await blamed(check) == [3]
+    [violation] = judged(check).violations
+    assert (violation.anomaly, violation.is_cured) == ("refusing-member", is_cured)
+    assert "status 503" in violation.answer
+
+
+async def test_a_member_that_refuses_after_a_kill_is_blamed_although_another_restart_helps(crashed, autojump_clock):
+    check = await refusing(crashed, delay=lambda node: NEVER if node.starts == 2 else 0)
+    await check.cluster.nodes[3].kill()
+    await check.cluster.nodes[3].start()
+    assert await blamed(check) == [3]
+
+
+def break_call(node):
+    return lambda check: check.run.actions.broken_calls.append(BrokenCall("drain", node, 0, NEVER))
+
+
+NO_REFUSALS = {
+    "no fault": ({"fault": ""}, id),
+    "it never served": ({"served": (1, 2)}, id),
+    "only it served": ({"served": (3,)}, id),
+    "the last call timed out": ({"timed_out": True}, id),
+    "its client timed out": ({"detail": "TimeoutError: timed out"}, id),
+    "its client gives up": ({}, lambda check: vars(check.system).update(gives_up_s=0.6, patience_s=4)),
+    "a rate limit": ({"detail": "status 429"}, id),
+    "too large a reply": ({"is_beyond_limit": True}, id),
+    "it served again": ({}, lambda check: note_call(check, 3)),
+    "it hangs": ({}, lambda check: setattr(check.system, "hangs", True)),
+    "it serves in time": ({}, lambda check: setattr(check.cluster.nodes[3], "ready_s", trio.current_time() + 0.8)),
+    "its peers refuse": ({}, lambda check: setattr(check.system, "refuses", ("read", "write"))),
+    "an action broke off": ({}, break_call(3)),
+    **{name: ({}, excuse) for name, excuse in EXCUSES.items() if name != "served since"},
+}
+
+
+@pytest.mark.parametrize("name", NO_REFUSALS)
+async def test_a_member_is_not_blamed_for_refusing_without_full_evidence(name, crashed, autojump_clock):
+    options, change = NO_REFUSALS[name]
+    check = await refusing(crashed, **options)
+    change(check)
+    assert await blamed(check) == []
+
+
+@pytest.mark.parametrize("has_healed", [True, False])
+async def test_a_later_call_that_failed_excuses_a_member_only_if_it_met_a_fault(has_healed, crashed, autojump_clock):
+    check = await refusing(crashed)
+    if has_healed:
+        check.run.recorder.nemesis("partition", {"phase": "end", "nodes": [3], "description": "partition"})
+    break_call(2)(check)
+    check.run.actions.broken_calls.append(BrokenCall("drain", 3, 10**6, NEVER))
+    assert await blamed(check) == ([3] if has_healed else [])
+
+
+async def test_an_old_error_of_a_peer_does_not_hide_a_stuck_member(crashed, autojump_clock):
+    check = await crashed()
+    for node in (1, 2):
+        note_call(check, node)
+    hit_by("kill")(check)
+    note_call(check, 2, "fail")
+    assert await blamed(check) == [3]
 
 
 async def test_a_node_that_has_exited_is_started_again_while_its_peers_run(crashed, autojump_clock):
