@@ -28,6 +28,8 @@ MAX_FAILURES_PER_PROPERTY = 100
 
 FIX_AND_RUN_AGAIN = "fix what is named above, and run again"
 
+NO_COMPLETE_RUN = "no run was completed in time; use more --minutes, or a shorter --duration"
+
 MAX_WITHOUT_RESULT = 20
 """A campaign gives up after this many seeds without a result."""
 
@@ -233,5 +235,5 @@ def _decide(summary: BaseSummary, problem: Text, messages: Mapping[int, Message]
         cause = prefixed(f"no result for seed {lost[0].seed}{others}: ", messages.get(lost[0].seed, lost[0].reason))
         return Verdict.UNKNOWN, joined(cause, f"Try: {lost[0].replay}")
     if summary.seeds and not summary.passed:
-        return Verdict.UNKNOWN, "no run was completed in time; use more --minutes, or a shorter --duration"
+        return Verdict.UNKNOWN, NO_COMPLETE_RUN
     return Verdict.VALID, f"{plural(summary.passed, 'seed')} passed"

@@ -35,6 +35,8 @@ SEED_LIMIT = 1 << 32
 MAX_SEEDS = 100_000_000
 MAX_MINUTES = 30 * 24 * 60
 
+REPEAT_S = 20.0
+
 
 def choose_seeds(seeds: str | None, minutes: float | None) -> tuple[range, float]:
     """Return the seeds and the time budget in seconds for ``--seeds`` and ``--minutes``. Raises ``BadParameter``."""
@@ -90,11 +92,20 @@ class ProgressDisplay(StatusLine):
     def __init__(self) -> None:
         super().__init__(log=ERROR.write_line)
         self.notices: list[Notice] = []
-        self._started_s = time.monotonic()
+        self._started_s = self._shown_s = time.monotonic()
+        self._text = "no run has ended yet"
 
     def show(self, text: str) -> None:
-        minutes, seconds = divmod(int(time.monotonic() - self._started_s), 60)
-        super().show(f"[{minutes}:{seconds:02}] {text}")
+        self._text = text
+        if self.is_due():
+            self._shown_s = time.monotonic()
+            minutes, seconds = divmod(int(self._shown_s - self._started_s), 60)
+            super().show(f"[{minutes}:{seconds:02}] {text}")
+
+    def repeat(self) -> None:
+        """Show the last text with the current time. A log gets it only after ``REPEAT_S``."""
+        if self.terminal is not None or time.monotonic() - self._shown_s >= REPEAT_S:
+            self.show(self._text)
 
     def notify(self, notice: Notice) -> None:
         """Print the notice if it is the first of its subject."""
@@ -105,8 +116,7 @@ class ProgressDisplay(StatusLine):
 
 
 def progress(summary: BaseSummary, more: str) -> str:
-    faults = summary.describe_survived() if summary.has_crash_images else plural(summary.faults, "fault")
-    counts = (plural(summary.seeds, "seed"), f"{summary.failed} failed", faults, more)
+    counts = (plural(summary.seeds, "seed"), f"{summary.failed} failed", summary.describe_survived(), more)
     return ", ".join(filter(None, counts))
 
 

@@ -12,7 +12,7 @@ import concurrent.futures
 import pickle
 import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from itertools import islice
 from typing import Any
@@ -43,6 +43,7 @@ def run_plans_on_cluster[P, R](
     tasks_per_thread: int = TASKS_PER_THREAD,
     *,
     ordered: bool = True,
+    tick: Callable[[], None] = lambda: None,
 ) -> Results[P, R]:
     """Run each plan with ``local`` on a worker of the scheduler at ``address``. Raises ``RunnerError``.
 
@@ -73,6 +74,7 @@ def run_plans_on_cluster[P, R](
                 return
 
             unfinished = [future for _, future in started if future not in results]
+            tick()
             with suppress(TimeoutError), client.as_current():
                 for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:
                     results[future] = _fetch(client, future, expected, program)

@@ -33,6 +33,8 @@ from telegraft.impl.runtime.processes.shutdown import end_with_parent
 LOOKAHEAD = 16
 """Plans per job that may start before an earlier one is yielded, so that one slow plan does not idle the other jobs."""
 
+TICK_S = 1.0
+
 
 class NoResult(msgspec.Struct, frozen=True):
     """Stands in for the outcome of a plan whose process died or hung."""
@@ -68,10 +70,12 @@ def run_in_processes[P, R](
     *,
     ordered: bool = True,
     notify: Callable[[Notice], None] = lambda notice: None,
+    tick: Callable[[], None] = lambda: None,
 ) -> Results[P, R]:
     """Run up to ``jobs`` plans at a time, each by a call of ``supervise`` in its supervisor.
 
     That function must be picklable, and must cancel the plan if the connection that it is given closes.
+    ``tick`` is called at least once in ``TICK_S`` while plans are running.
     """
     remaining = iter(plans)
     started: deque[tuple[P, Connection]] = deque()
@@ -89,7 +93,8 @@ def run_in_processes[P, R](
                 return
 
             unfinished = [connection for _, connection in started if connection not in results]
-            for connection in wait(unfinished):
+            tick()
+            for connection in wait(unfinished, TICK_S):
                 assert isinstance(connection, Connection)
                 received = _receive(connection)
                 if isinstance(received, Notice):

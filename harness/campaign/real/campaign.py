@@ -31,13 +31,14 @@ from linearizability.shared_output.html_document import sentence
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.campaign_verdict import (
     FIX_AND_RUN_AGAIN,
+    NO_COMPLETE_RUN,
     FailedSeed,
     SeedWithoutResult,
     run_seeds,
 )
 from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
 from telegraft.harness.campaign.real.crash_findings import Kind, add_findings
-from telegraft.harness.campaign.real.pace import Pace
+from telegraft.harness.campaign.real.pace import HEADROOM, Pace
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.run_warnings import add_warnings
 from telegraft.harness.campaign.real.shrink import RunShrinker, faults_of
@@ -168,6 +169,8 @@ class CampaignRun:
         if self._was_stopped_at_errors and not summary.without_result:  # whose reasons are listed
             errors = "; ".join(notice.text for notice in self.notices)
             summary.decide(Verdict.UNKNOWN, joined(summary.reason, f"It had reported for {errors}"))
+        if campaign.survey and (summary.verdict is Verdict.VALID or summary.reason == NO_COMPLETE_RUN):
+            self._require_every_family(campaign.survey)
         if summary.verdict is Verdict.VALID and self._not_checked:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
@@ -188,6 +191,15 @@ class CampaignRun:
             self._describe_survey(campaign.survey)
         summary.duration_s = self.clock() - started
         return summary
+
+    def _require_every_family(self, survey: Survey) -> None:
+        summary = self.summary
+        if not (untested := survey.untested):
+            return
+        further_s = survey.further_s(lambda params: self.pace.least_s(RunPlan(params, self.folder.path)))
+        summary.minutes_needed = math.ceil((self.campaign.budget_s + further_s) / 60)
+        advice = f"About {summary.minutes_needed} minutes would do, or choose the families with --faults"
+        summary.decide(Verdict.UNKNOWN, joined(f"the time did not suffice to test {', '.join(untested)}", advice))
 
     def _describe_survey(self, survey: Survey) -> None:
         summary = self.summary
@@ -300,8 +312,16 @@ class CampaignRun:
                 return
             plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
             if survey := campaign.survey:
-                plan = replace(plan, longest_faults_s=survey.longest_faults_s(params, self._deadline - self.clock()))
+                plan = self._leaving_time(plan, survey)
             yield plan
+
+    def _leaving_time(self, plan: RunPlan, survey: Survey) -> RunPlan:
+        """Limit a run while other families are waiting for their first."""
+        left_s = self._deadline - self.clock()
+        if plan.params.image_faults:
+            longest_s = max(survey.longest_images_s(left_s, self.pace.cores), self.pace.least_s(plan))
+            plan = replace(plan, deadline=plan.deadline - max(left_s - longest_s, 0))
+        return replace(plan, longest_faults_s=survey.longest_faults_s(plan.params, left_s))
 
     def _next_params(self, seed: int) -> Params | None:
         campaign = self.campaign
@@ -309,9 +329,12 @@ class CampaignRun:
         left_s = self._deadline - self.clock() - reserved_s
 
         def fits(params: Params, earlier_s: float) -> bool:
-            # Further crash images are worth their time only if they can be completed.
-            needed_s = earlier_s if params.image_faults else 0
-            return max(needed_s, self.pace.least_s(RunPlan(params, self.folder.path))) <= left_s
+            needed_s = self.pace.least_s(RunPlan(params, self.folder.path))
+            if params.image_faults:  # further ones are worth their time only if they can be completed
+                needed_s = max(needed_s, earlier_s)
+            elif params.topology.tiers and earlier_s:  # the outages of a brief run make all others seem slow
+                needed_s = min(needed_s, HEADROOM * earlier_s)
+            return needed_s <= left_s
 
         if campaign.survey:
             return campaign.survey.choose(seed, self.clock(), self.pace.cores, fits)

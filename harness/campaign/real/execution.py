@@ -55,9 +55,11 @@ def execute_campaign(
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
     line = ProgressDisplay()
-    local = run_plans if scheduler else partial(run_plans, notify=line.notify)  # a worker has no terminal
-    # One task per thread of a Dask worker, because a queued run would end late.
-    runner = choose_runner(local, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False)
+    # A Dask worker has no terminal. It gets one task per thread, because a queued run would end late.
+    local = run_plans if scheduler else partial(run_plans, notify=line.notify, tick=line.repeat)
+    runner = choose_runner(
+        local, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False, tick=line.repeat
+    )
     try:
         if scheduler is None:
             FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit

@@ -97,10 +97,13 @@ class OutOfTime(NoResult, frozen=True):
 
 
 def run_plans(
-    plans: Iterable[RunPlan], jobs: Jobs, notify: Callable[[Notice], None] = lambda notice: None
+    plans: Iterable[RunPlan],
+    jobs: Jobs,
+    notify: Callable[[Notice], None] = lambda notice: None,
+    tick: Callable[[], None] = lambda: None,
 ) -> Results[RunPlan, RunOutcome]:
     """Execute up to ``jobs`` runs at a time, and yield each as it ends, so that a stalled one hides no violation."""
-    return run_in_processes(plans, jobs, FORK_SERVER, _supervise, ordered=False, notify=notify)
+    return run_in_processes(plans, jobs, FORK_SERVER, _supervise, ordered=False, notify=notify, tick=tick)
 
 
 def warm_up() -> None:

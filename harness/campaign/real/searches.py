@@ -4,10 +4,11 @@ A *search* is a choice of ``--faults`` and of the options that go with it. Famil
 promise to survive them together, so that a violation points to one promise. Clock steps have a search of their own
 for a second reason: a run that has them excuses a member that never rejoins.
 
-The order and the shares follow ``docs/faults/track_record.md``. Nearly all of its bugs need the default families,
-crash images or a power loss.
+The shares follow ``docs/faults/track_record.md``. Nearly all of its bugs need the default families, crash images or a
+power loss. Crash images take minutes, so they come last in the order, and the other optional families begin briefly.
 """
 
+import math
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Any
@@ -27,7 +28,8 @@ from telegraft.harness.run.options import LINK_FAULTS, check_faults
 from telegraft.harness.systems.registry import load
 
 IMAGES_WITH_POWER_LOSS = f"{CrashImages.name} with {PowerCut.name}"
-"""A row of its own in the table, since it tests another promise than crash images of kills."""
+"""A row of its own in the table, since it tests another promise than crash images of kills. It is no further family,
+so a campaign can be valid without it."""
 
 BRIEF_FAULTS = 4
 """A brief run has room for about this many of the system's longest faults."""
@@ -45,6 +47,7 @@ class Search:
     share: float
     is_default: bool = False
     obstacle: str = ""  # why it cannot be run
+    first_duration_s: float = math.inf  # the most that its first run gets
 
     @property
     def has_images(self) -> bool:
@@ -62,13 +65,18 @@ class Search:
         faults = tuple(name for name in self.params.faults if name not in rows or self.has_images)
         return self if faults == self.params.faults else replace(self, params=_with(self.params, faults), rows=kept)
 
+    def only(self, rows: Collection[str]) -> Search:
+        """Return the search for these of its rows, if they can be run alone."""
+        part = self.without([row for row in self.rows if row not in rows])
+        return self if part is None or _refusal(part.params) else part
+
 
 def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> list[Search]:
-    """Return the search of each of the first runs. ``given`` has the options that the user has typed."""
+    """Return the searches in the order of their first runs. ``given`` has the options that the user has typed."""
     chose_loss = not {"--lose-unsynced", "--unsynced-loss", "--file-system"}.isdisjoint(given)
     file_system = params.file_system if chose_loss else "ext4"
     brief_s = max(BRIEF_FAULTS * (params.fault_duration_s or params.quorum_fault_s)[1], LEAST_BRIEF_S)
-    brief = {} if "--duration" in given else {"duration_s": min(params.duration_s, round(brief_s))}
+    brief_s = params.duration_s if "--duration" in given else min(params.duration_s, round(brief_s))
     # The campaign ends at the first finding, and each further one may cost minutes.
     images = {"fail_fast": params.fail_fast or not keep_going}
     own = [fault.name for fault in params.subject.own_faults]
@@ -76,18 +84,17 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     def search(share: float, *families: str, **changes: Any) -> Iterator[Search]:
         return _split(params, [name for name in families if name not in params.faults], share, changes)
 
-    default = Search(_without_idle_options(params), params.faults, share=4, is_default=True)
-    found = [
-        default,
-        *search(3, CrashImages.name, lose_unsynced=False, **images),
-        # The bugs of applications and of actions need the default families, and often more than one run of them.
-        *([default] if params.topology.tiers or params.actions else []),
+    optional = [
         *search(2, PowerCut.name, lose_unsynced=False, file_system=file_system),
         *map(_with_kills, search(1, *own)),
+        *search(1, RollingRestart.name, SlowLink.name, PartialPartition.name, duration_s=brief_s),
         *search(0.5, ClockStep.name),
-        *search(0.5, RollingRestart.name, **brief),
-        *search(0.5, SlowLink.name, PartialPartition.name, **brief),
-        *search(0.5, DiskSlow.name, DiskHung.name, DiskFull.name, **brief),
+        *search(0.5, DiskSlow.name, DiskHung.name, DiskFull.name, duration_s=brief_s),
+    ]
+    found = [
+        Search(_without_idle_options(params), params.faults, share=4, is_default=True),
+        *(replace(each, first_duration_s=brief_s) for each in optional),
+        *search(3, CrashImages.name, lose_unsynced=False, **images),
         *search(0.5, StartErrors.name, **images),
     ]
     for each in search(1, CrashImages.name, lose_unsynced=True, file_system=file_system, **images):

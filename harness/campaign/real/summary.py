@@ -75,9 +75,11 @@ class Summary(BaseSummary, kw_only=True):
     crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
     crash_method: list[str] = msgspec.field(default_factory=list)
     families: list[FamilyResult] = msgspec.field(default_factory=list)
-    """What ``--minutes`` without ``--faults`` has tried. The next two keys are also only for that."""
+    """What ``--minutes`` without ``--faults`` has tried. The next three keys are also only for that."""
+    minutes_needed: int = 0
+    """If the time did not suffice to test every family that applies, about how many minutes would."""
     incomplete: list[int] = msgspec.field(default_factory=list)
-    """The seeds that ran out of time, or whose families cannot work here. They do not affect the verdict."""
+    """The seeds that ran out of time, or whose families cannot work here. They leave no doubt about the system."""
     other_families: list[str] = msgspec.field(default_factory=list)
     """The commands that try all families but those of the counterexample."""
 
@@ -100,7 +102,14 @@ class Summary(BaseSummary, kw_only=True):
 
     @property
     def faults_tested(self) -> int:
+        if self.families:
+            return sum(row.tried for row in self.families if row.unit == "fault")
         return self.fault_outcomes.get("tested", self.faults)
+
+    def remedy(self) -> str:
+        if self.minutes_needed:
+            return f"use --minutes {self.minutes_needed}, or name the families that matter to you in --faults"
+        return super().remedy()
 
     def move(self, relocation: Relocation) -> None:
         super().move(relocation)
@@ -114,8 +123,7 @@ class Summary(BaseSummary, kw_only=True):
 
     def describe_survived(self) -> str:
         if self.families and self.has_crash_images:
-            faults = sum(row.tried for row in self.families if row.unit == "fault")
-            return f"{plural(faults, 'fault')}, and {self._describe_images('')}"
+            return f"{plural(self.faults_tested, 'fault')}, and {self._describe_images('')}"
         return self._describe_images("") or super().describe_survived()
 
     def _describe_images(self, left: str) -> str:

@@ -1,6 +1,7 @@
 """Divides the time of ``--minutes`` among the searches of ``searches.py``, and adds up their results by family.
 
-The searches get their first runs in order. After that, the one that is furthest behind its share is next.
+Searches with an untested family come first, and among them crash images last. Such a run has a plain workload, and
+only the untested families. After that, the search that is furthest behind its share is next.
 A search of crash images keeps a core busy for minutes, whereas other runs mostly wait. So such searches get at most
 half of the cores.
 """
@@ -9,6 +10,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from statistics import median
 from typing import get_args
 
 from msgspec.structs import replace
@@ -17,14 +19,21 @@ from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.campaign.real.family_table import FamilyResult, Outcome
 from telegraft.harness.campaign.real.incomplete_runs import NO_EFFECT, TIME_ENDED, why_incomplete
 from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome
-from telegraft.harness.campaign.real.searches import Search
+from telegraft.harness.campaign.real.searches import IMAGES_WITH_POWER_LOSS, Search
 from telegraft.harness.params.base import Params
 from telegraft.harness.verdict.doubts import ActionNeverSucceeded, FaultsMissed
+from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.result import Result
 
 FIRST_RUN_SHARE = 0.2
 FIRST_RUN_DURATIONS = 1.5
 """While a search is waiting, a run's faults get this share of the remaining time, or this multiple of their own."""
+
+EARLY_TURNS = 3
+"""After so many runs, a search that still has an untested family no longer goes before the others."""
+
+MARGIN = 1.5
+"""A run that was cut short would have taken longer."""
 
 NO_TIME = "too little time was left"
 ENDED_EARLY = "the campaign ended early"
@@ -35,6 +44,7 @@ ONLY_BESIDE_VIOLATION = "tried only in the invalid run, which does not need it"
 @dataclass(frozen=True)
 class _Turn:
     search: Search
+    part: Search  # the same, or only its untested families
     began_s: float
 
 
@@ -63,60 +73,79 @@ class Survey:
             name: why for search in searches for name in search.rows if (why := search.obstacle_of(name))
         }
         self._completed: set[str] = set()  # the rows that a run has tried without running out of time
+        self._in_vain: set[str] = set()  # the families that a valid run has injected, but could not test
         self._blamed: dict[int, list[str]] = {}  # by invalid seed
-
-    @property
-    def _distinct(self) -> list[Search]:
-        return list(dict.fromkeys(self._searches))
 
     # --- the next run ---
 
     def choose(self, seed: int, now_s: float, cores: int, fits: Callable[[Params, float], bool]) -> Params | None:
         """Return the next run that ``fits``, which is also given the time of the search's longest run so far."""
         for search in self._candidates(now_s, cores):
-            is_first = not self._turns_of(search)
-            # Large values and many keys slow down each start, and the search starts the nodes hundreds of times.
-            params = self._params_of(search.params, seed, search.has_images and is_first)
+            is_retry = self._turns_of(search) and self._is_waiting(search)
+            part = search.only(self._untested(search)) if is_retry else search
+            params = self._draw(part, seed, is_plain=bool(is_retry or not self._turns_of(search)))
             if not self._turns or fits(params, self._longest_s.get(search, 0.0)):
-                self._turns[seed] = _Turn(search, now_s)
+                self._turns[seed] = _Turn(search, part, now_s)
                 self._running.add(seed)
                 return params
         return None
 
+    def _draw(self, search: Search, seed: int, *, is_plain: bool) -> Params:
+        if not is_plain:
+            return self._params_of(search.params, seed, False)
+        # A heavy load would keep other searches waiting, and large values slow down every start of a crash image.
+        duration_s = min(search.params.duration_s, search.first_duration_s)
+        return self._params_of(search.params.changed(duration_s=duration_s), seed, True)
+
+    def longest_images_s(self, left_s: float, cores: int) -> float:
+        """Return the time for the crash images that have just been chosen. Other families may wait for their core."""
+        waiting = [search for search in self._searches if search.has_images and not self._turns_of(search)]
+        return left_s if self._has_core(cores) else left_s / (1 + sum(bool(self._untested(each)) for each in waiting))
+
     def longest_faults_s(self, params: Params, left_s: float) -> float:
         """A busy machine stretches a run several times. That must not keep other searches from their first run."""
-        if all(map(self._turns_of, self._searches)):
+        if all(self._turns_of(search) for search in self._searches if self._untested(search)):
             return math.inf
         return max(FIRST_RUN_SHARE * left_s, FIRST_RUN_DURATIONS * params.duration_s)
 
     def _turns_of(self, search: Search) -> list[int]:
         return [seed for seed, turn in self._turns.items() if turn.search is search]
 
+    def _has_core(self, cores: int) -> bool:
+        """Return whether a further search of crash images may start."""
+        return sum(self._turns[seed].search.has_images for seed in self._running) < max(1, cores // 2)
+
     def _candidates(self, now_s: float, cores: int) -> list[Search]:
-        busy_cores = sum(self._turns[seed].search.has_images for seed in self._running)
-        has_room = busy_cores < max(1, cores // 2)
-
-        def rank(search: Search) -> tuple[bool, bool, float]:
+        def rank(search: Search) -> tuple[int, float]:
             turns = self._turns_of(search)
-            running = (self._turns[seed] for seed in turns if seed in self._running)
+            running = [self._turns[seed] for seed in turns if seed in self._running]
+            if self._is_waiting(search) and len(turns) < EARLY_TURNS:
+                return int(search.has_images), len(turns)
             running_s = sum(max(now_s - turn.began_s, search.params.duration_s) for turn in running)
-            would_block = search.has_images and cores == 1 and not turns
-            places = [place for place, listed in enumerate(self._searches) if listed is search]
-            if len(turns) < len(places):
-                return False, would_block, places[len(turns)]
-            return True, False, (self._spent_s[search] + running_s) / search.share
+            return 2, (self._spent_s[search] + running_s) / search.share
 
-        return sorted((search for search in self._distinct if has_room or not search.has_images), key=rank)
+        return sorted((search for search in self._searches if self._has_core(cores) or not search.has_images), key=rank)
+
+    def _is_waiting(self, search: Search) -> bool:
+        """Return whether it has an untested family, and no run that may still test it."""
+        return bool(self._untested(search)) and self._running.isdisjoint(self._turns_of(search))
+
+    def _untested(self, search: Search) -> list[str]:
+        """Return those of its families that apply, but have been neither tested nor found in doubt."""
+        settled = {IMAGES_WITH_POWER_LOSS, *self._obstacles, *self._in_vain}.union(*self._blamed.values())
+        rows = (self._rows[name] for name in search.rows if name not in settled)
+        return [row.family for row in rows if row.result == "not-tried" and not row.tried]
 
     # --- results ---
 
     def add(self, seed: int, outcome: RunOutcome | NoResult, now_s: float) -> str:
         """Count a run. If it is unknown without casting doubt on the system, return why."""
-        search = self._turns[seed].search
+        turn = self._turns[seed]
+        search = turn.part
         self._running.discard(seed)
-        elapsed_s = now_s - self._turns[seed].began_s
-        self._spent_s[search] += elapsed_s
-        self._longest_s[search] = max(elapsed_s, self._longest_s.get(search, 0.0))
+        elapsed_s = now_s - turn.began_s
+        self._spent_s[turn.search] += elapsed_s
+        self._longest_s[turn.search] = max(elapsed_s, self._longest_s.get(turn.search, 0.0))
 
         if isinstance(outcome, OutOfTime):
             return TIME_ENDED
@@ -126,7 +155,8 @@ class Survey:
 
         result = outcome.result
         excuse = why_incomplete(result) if result.verdict == "unknown" else ""
-        if search.is_default and excuse != TIME_ENDED:  # every system must be able to take these
+        is_cramped = search is not turn.search and excuse == NO_EFFECT and _has_tested_all_injected(result)
+        if search.is_default and excuse != TIME_ENDED and not is_cramped:  # every system must be able to take these
             excuse = ""
         if excuse in ("", TIME_ENDED, NO_EFFECT):
             self._count(search, result)
@@ -135,21 +165,25 @@ class Survey:
             self.blame(seed, result)
         elif result.verdict == "unknown" and not excuse:
             self._mark(_in_doubt(search, result), "unknown")
-        else:
+        if result.verdict != "invalid":  # which leaves those in doubt as they are
             self._mark([name for name in search.rows if self._rows[name].tried], "valid")
-        if result.verdict == "valid" or excuse == NO_EFFECT:
+        if result.verdict != "invalid" and excuse in ("", NO_EFFECT):
             self._completed.update(name for name in search.rows if search.has_images or _tested(result, name))
+        if result.verdict == "valid" and TimeEnded() not in result.coded_hints:
+            self._in_vain.update(name for name in search.rows if result.faults.get(name) and not _tested(result, name))
         if excuse and excuse != TIME_ENDED:
-            self._set_aside(search, excuse)
+            self._set_aside(turn, excuse, result)
         return excuse
 
-    def _set_aside(self, search: Search, reason: str) -> None:
-        """Give up those of its families that have never worked."""
-        untried = [name for name in search.rows if not self._rows[name].tried]
+    def _set_aside(self, turn: _Turn, reason: str, result: Result) -> None:
+        """Give up those of its families that have never worked, unless others have only left them no room."""
+        untried = [name for name in turn.part.rows if not self._rows[name].tried]
+        if reason == NO_EFFECT and any(map(result.faults.get, turn.part.rows)):
+            untried = [name for name in untried if result.faults.get(name)]
         self._obstacles |= dict.fromkeys(untried, reason)
-        if search in self._searches:
-            place = self._searches.index(search)
-            self._searches[place : place + 1] = filter(None, [search.without(untried)])
+        if turn.search in self._searches:
+            place = self._searches.index(turn.search)
+            self._searches[place : place + 1] = filter(None, [turn.search.without(untried)])
 
     def _count(self, search: Search, result: Result) -> None:
         if not search.has_images:
@@ -169,21 +203,32 @@ class Survey:
 
     def blame(self, seed: int, result: Result) -> list[str]:
         """Return the families in the invalid run of a seed. Those of a shrunk run replace the original ones."""
-        search = self._turns[seed].search
+        search = self._turns[seed].part
         if search.has_images:
             self._blamed[seed] = list(search.rows) if any(result.faults.values()) else []
         else:
             self._blamed[seed] = [name for name in self._rows if result.faults.get(name)]
         return self._blamed[seed]
 
+    @property
+    def untested(self) -> list[str]:
+        """The families for which the campaign cannot be valid."""
+        return [name for search in self._searches for name in self._untested(search)]
+
+    def further_s(self, least_s: Callable[[Params], float]) -> float:
+        """Return how much more time would test those too, given the time that a run needs on an idle machine."""
+        usual_s = median(self._longest_s.values()) if self._longest_s else 0.0
+        waiting = filter(self._untested, self._searches)
+        return MARGIN * sum(max(least_s(each.params), self._longest_s.get(each, usual_s)) for each in waiting)
+
     def params_of_search(self, seed: int) -> Params:
-        return self._turns[seed].search.params
+        return self._turns[seed].part.params
 
     def other_commands(self, seed: int) -> list[str]:
         """Return the campaigns that try all families but those of a seed's violation."""
         left_out = [*self._blamed[seed], *self._obstacles]
         needs_power_loss = self.params_of_search(seed).loses_power and not self._searches[0].params.loses_power
-        others = filter(None, (search.without(left_out) for search in self._distinct))
+        others = filter(None, (search.without(left_out) for search in self._searches))
         return [self.command(other.params) for other in others if not (needs_power_loss and other.params.loses_power)]
 
     def rows(self, *, has_ended_early: bool) -> list[FamilyResult]:
@@ -198,6 +243,8 @@ class Survey:
                 row = FamilyResult(name, reason=self._obstacles[name])
             elif row.result == "not-tried" and row.tried:
                 row = replace(row, result="unknown", reason=ONLY_BESIDE_VIOLATION)
+            elif row.result == "not-tried" and name in self._in_vain:
+                row = replace(row, reason=NO_EFFECT)
             elif row.result == "not-tried":
                 row = replace(row, reason=ENDED_EARLY if has_ended_early else NO_TIME)
             elif row.result == "valid" and name not in self._completed:
@@ -208,6 +255,11 @@ class Survey:
 
 def _tested(result: Result, family: str) -> int:
     return result.fault_outcomes.get(family, {}).get("tested", 0)
+
+
+def _has_tested_all_injected(result: Result) -> bool:
+    injected = [name for name, count in result.faults.items() if count]
+    return bool(injected) and all(_tested(result, name) for name in injected)
 
 
 def _in_doubt(search: Search, result: Result) -> Sequence[str]:

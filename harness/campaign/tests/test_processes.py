@@ -2,6 +2,8 @@
 
 import os
 import sys
+import time
+from itertools import count
 
 import pytest
 
@@ -26,3 +28,26 @@ def test_a_plan_has_the_callers_import_path_but_does_not_pass_it_to_its_programs
     finally:
         server.stop()
     assert result == (True, os.environ.get("PYTHONPATH"))
+
+
+def wait_for_file(path, caller):
+    while not path.exists():
+        time.sleep(0.01)
+    return "found"
+
+
+def test_the_caller_gets_ticks_while_no_plan_ends(tmp_path, monkeypatch):
+    monkeypatch.setattr("telegraft.harness.campaign.processes.TICK_S", 0.01)
+    ticks = count()
+    flag = tmp_path / "flag"
+
+    def tick():
+        if next(ticks) > 2:
+            flag.touch()
+
+    server = ForkServer(warm_up)
+    try:
+        [(_, result)] = run_in_processes([flag], 1, server, wait_for_file, tick=tick)
+    finally:
+        server.stop()
+    assert result == "found"

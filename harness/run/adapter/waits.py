@@ -124,16 +124,21 @@ class Waits:
 
     @contextmanager
     def _waiting(self, obstacle: str, *, quiet_s: float) -> Iterator[None]:
-        """Limit a wait to the adapter's patience. If the run is interrupted, its verdict names the last obstacle."""
+        """Limit a wait to the adapter's patience. If the run is interrupted, its verdict names the last obstacle.
+
+        A brief wait after a fault is normal, so it casts no doubt on a run that a campaign cancels just then.
+        """
         run = self._run
+        began_s = trio.current_time()
         run.progress.obstacle = obstacle
         self._shown_obstacle = ""
-        self._quiet_until_s = trio.current_time() + quiet_s
+        self._quiet_until_s = began_s + quiet_s
         try:
             with run.machine.move_on_after(self._system.patience_s):
                 yield
         finally:
-            if not run.is_interrupted:
+            is_normal = run.recorder.ledger.entries and trio.current_time() - began_s < STATUS_INTERVAL_S
+            if is_normal or not run.is_interrupted:
                 run.progress.obstacle = ""
 
     def _note_obstacle(self, obstacle: str, prefix: str) -> None:

@@ -84,6 +84,21 @@ async def test_a_call_that_never_succeeds_is_reported_with_its_remedy(system, ad
     assert advice in next(describe_failures(tmp_path / "history", ["read"], ADAPTER)).sentence(HARNESS_RUN)
 
 
+@pytest.mark.parametrize(("faults", "waited_s", "is_named"), [(0, 1, True), (1, 1, False), (1, 9, True)])
+async def test_an_interruption_names_a_wait_unless_it_is_a_brief_recovery(
+    faults, waited_s, is_named, tmp_path, autojump_clock
+):
+    system = Table()
+    system.is_healthy_again = False
+    run = system_run(system, tmp_path, io.BytesIO())
+    run.state.supervisor.is_interrupted = True
+    for _ in range(faults):
+        run.state.recorder.ledger.start("kill", "kill of node 1")
+    with trio.move_on_after(waited_s):
+        await waits_of(run, CLUSTER).why_unhealthy()
+    assert ("returned False" in run.state.progress.obstacle) == is_named
+
+
 async def test_a_slow_health_check_and_a_slow_leader_query_get_their_answers(tmp_path, autojump_clock):
     run = system_run(Slow(other_s=7), tmp_path, io.BytesIO())
     assert await waits_of(run, CLUSTER).why_unhealthy() == ""

@@ -196,6 +196,17 @@ def test_notices_of_one_subject_are_printed_once(capsys):
     assert capsys.readouterr().err == "seed 1\nseed 3\n"
 
 
+def test_without_a_terminal_progress_is_printed_at_least_every_half_minute(capsys, monkeypatch):
+    now_s = 0
+    monkeypatch.setattr("time.monotonic", lambda: now_s)
+    line = ProgressDisplay()
+    for now_s in range(70):
+        line.repeat()
+        if now_s == 30:
+            line.show("1 seed")
+    assert capsys.readouterr().err == "[0:20] no run has ended yet\n[0:30] 1 seed\n[0:50] 1 seed\n"
+
+
 def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
     options = ["--system", STORE, "--seeds", "1", "--nodes", "1", "--duration", "2", "--faults", "none", "--json"]
     with ExitStack() as exit_stack:

@@ -55,6 +55,8 @@ class Families(FakeSystem):
             keys["crash_images"] = {"nodes": plan.params.nodes, "places": 40, "checked": 40, "states": ["kill"]}
         if plan.params.faults == ("start-errors",):
             keys["crash_images"] = {"start_errors": {"kinds": 9, "injected": 9}}
+        if not change and (absent := set(plan.params.required_faults) - set(started)):
+            change = unknown(missed(not_fired=sorted(absent)))
         self.keys_of = lambda seed: keys | change
         outcome = super()._record(plan, result, elapsed_s)
         outcome.result.coded_doubts = list(change.get("coded_doubts", ()))
@@ -94,21 +96,21 @@ def missed(**families):
     return doubts.FaultsMissed(**empty | families, has_workload_begun=True, has_notes=False)
 
 
-def test_every_family_that_a_correct_system_survives_is_tried_and_the_likeliest_first(survey):
+def test_every_family_that_a_correct_system_survives_is_tried_briefly_before_crash_images(survey):
     system = Families()
     summary = survey(system, minutes=12)
-    assert system.searches[:8] == [
+    assert system.searches[:7] == [
         DEFAULTS,
-        "crash-images",
         "power-loss",
+        "partial-partition,slow-link,rolling-restart",
         "clock-step",
-        "rolling-restart",
-        "partial-partition,slow-link",
         "disk-slow,disk-hung",
         "crash-images",
+        "crash-images",
     ]
+    assert [plan.params.duration_s for plan in system.plans if plan.params.faults == ("power-loss",)][:2] == [8, 30]
     assert [plan.params.file_system for plan in system.plans if plan.params.loses_power][:2] == ["ext4", "ext4"]
-    assert draw_schedule(system.plans[4].params).faults[0].kind == "graceful"
+    assert "graceful" in [fault.kind for fault in draw_schedule(system.plans[2].params).faults]
     assert system.searches.count(DEFAULTS) > system.searches.count("power-loss") > system.searches.count("clock-step")
 
     not_tried = {name: result for name, result in table(summary).items() if result != "valid"}
@@ -117,13 +119,13 @@ def test_every_family_that_a_correct_system_survives_is_tried_and_the_likeliest_
     assert list(detail_lines(summary, report=False))[-1].startswith("start-errors ")
 
 
-def test_a_system_with_actions_gets_a_second_default_run_before_the_other_families(survey, tmp_path):
+def test_actions_join_the_default_families_or_get_a_search_with_kills(survey, tmp_path):
     (adapter := tmp_path / "with_action.py").write_text(WITH_ACTION)
     system = Families(broken_by="power-loss")
     summary = survey(system, "--system", str(adapter), "--no-shrink")
-    assert system.searches == [f"{DEFAULTS},compact", "crash-images", f"{DEFAULTS},compact", "power-loss"]
+    assert system.searches == [f"{DEFAULTS},compact", "power-loss"]
     assert table(summary)["compact"] == "valid"
-    assert faults_in(summary.other_families)[:3] == ["all", "crash-images --nodes 3", "kill,backup"]
+    assert faults_in(summary.other_families)[:2] == ["all", "kill,backup"]
 
 
 def test_one_node_gets_start_errors_and_no_faults_between_nodes(survey):
@@ -156,17 +158,59 @@ def test_a_stretched_run_must_make_way_only_while_another_search_waits(survey):
     system = Families()
     survey(system)
     limits_s = [plan.longest_faults_s for plan in system.plans]
-    assert max(limits_s[:7]) < 110 < min(limits_s[7:])
+    assert max(limits_s[:5]) < 110 < min(limits_s[5:])
 
 
-def test_families_without_time_are_listed_and_leave_the_campaign_valid(survey):
+def test_a_family_without_time_makes_the_campaign_unknown_until_it_gets_the_advised_minutes(survey):
     system = Families()
     summary = survey(system, minutes=1.5)
-    assert summary.verdict == "valid"
-    assert table(summary)["power-loss"] == "valid"
-    assert "Not tried: crash-images and 9 other kinds of fault." in system.notes[0]
-    assert summary.reason.endswith("passed; 10 families were not tried")
+    assert (summary.verdict, table(summary)["power-loss"]) == ("unknown", "valid")
+    assert summary.headline()[0].endswith("to test clock-step, disk-slow, disk-hung, crash-images")
     assert table(summary)["crash-images"] == table(summary)["disk-slow"] == "not tried: too little time was left"
+    assert f"use --minutes {summary.minutes_needed}, or " in system.notes[-1]
+    assert "--faults" in summary.reason
+    assert survey(Families(), minutes=summary.minutes_needed).verdict == "valid"
+
+
+def test_a_campaign_is_valid_without_crash_images_of_a_power_loss(survey):
+    summary = survey(Families(), minutes=4)
+    assert table(summary)["crash-images with power-loss"] == "not tried: too little time was left"
+    assert summary.verdict == "valid"
+
+
+def test_families_for_which_a_run_has_no_room_get_runs_of_their_own(survey):
+    system = Families()
+    summary = survey(system, "--duration", "2", "--fault-duration", "1.5")
+    assert "pause,partition" in system.searches[: system.searches.index("crash-images")]
+    assert {table(summary)[name] for name in (*DEFAULTS.split(","), "rolling-restart")} == {"valid"}
+
+
+def test_a_family_that_valid_runs_inject_in_vain_is_not_required(survey):
+    outcomes = {name: {"tested": 1} for name in ("kill", "partition", "client-link")} | {"pause": {"untested": 1}}
+    system = Families({"kill": {"fault_outcomes": outcomes}})
+    summary = survey(system)
+    assert (summary.verdict, table(summary)["pause"]) == ("valid", "not tried: its faults had no effect")
+    assert "pause" not in system.searches
+
+
+def test_a_search_that_always_runs_out_of_time_does_not_starve_crash_images(survey):
+    summary = survey(Families({"clock-step": OutOfTime("canceled")}), cores=1)
+    assert table(summary)["crash-images"] == "valid"
+    assert summary.headline()[0] == "the time did not suffice to test clock-step"
+
+
+def test_crash_images_of_one_node_leave_time_for_start_errors(survey):
+    system = Families()
+    survey(system, "--nodes", "1")
+    deadlines = {plan.params.faults[0]: plan.deadline for plan in reversed(system.plans)}
+    assert deadlines["crash-images"] + 150 < deadlines["start-errors"] == deadlines["kill"]
+
+
+def test_an_action_that_always_fails_leaves_the_tested_families_valid(survey, tmp_path):
+    (adapter := tmp_path / "with_action.py").write_text(WITH_ACTION)
+    failing = unknown(ALWAYS_FAILED, faults_missed=["compact"])
+    rows = table(survey(Families({"compact": failing}), "--system", str(adapter)))
+    assert (rows["compact"], rows["kill"]) == ("unknown", "valid")
 
 
 UNSUPPORTED = doubts.FaultNotSupported(detail="no gcc")
@@ -195,19 +239,22 @@ NOTHING = {"faults": {}, "fault_outcomes": {}}
         ("crash-images", unknown(CRASH, PLACES_LEFT, crash_images=SOME_PLACES), "unknown", "unknown"),
         ("crash-images", unknown(PLACES_LEFT, NO_SUCCESS, crash_images=SOME_PLACES), "unknown", "unknown"),
         ("power-loss", unknown(NO_SUCCESS, coded_hints=[TimeEnded()]), "valid so far: the time ended", "valid"),
-        ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: too little time", "valid"),
+        ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: too little", "unknown"),
         ("power-loss", unknown(doubts.NoProgress(detail=""), coded_hints=[TimeEnded()]), "unknown", "unknown"),
         ("power-loss", unknown(NEVER_CALLED, coded_hints=[TimeEnded()]), "valid", "valid"),
         ("power-loss", unknown(ALWAYS_FAILED, coded_hints=[TimeEnded()]), "unknown", "unknown"),
         ("power-loss", unknown(NEVER_CALLED), "unknown", "unknown"),
-        ("power-loss", OutOfTime("canceled"), "not tried: too little time", "valid"),
+        ("power-loss", OutOfTime("canceled"), "not tried: too little time", "unknown"),
         ("power-loss", NoResult("its process died"), "unknown", "unknown"),
     ],
 )
-def test_only_a_family_that_ran_and_left_a_doubt_makes_the_campaign_unknown(survey, family, change, row, verdict):
+def test_only_a_family_that_left_a_doubt_or_had_no_time_makes_the_campaign_unknown(
+    survey, family, change, row, verdict
+):
     summary = survey(Families({family: change}), minutes=5)
     assert (summary.verdict, table(summary)[family][: len(row)]) == (verdict, row)
-    assert bool(summary.incomplete) == (verdict == "valid")
+    assert bool(summary.incomplete) == (row != "unknown")
+    assert bool(summary.minutes_needed) == ("too little" in row)
 
 
 @pytest.mark.parametrize(
@@ -239,7 +286,8 @@ def test_very_short_faults_leave_room_for_each_family(survey):
 
 def test_canceled_crash_images_keep_no_core_from_shrinking(campaign_of, tmp_path):
     survey = campaign_of("--system", STORE, "--minutes", "10").survey
-    plain, images = (RunPlan(survey.choose(seed, 0, 2, lambda params, earlier_s: True), tmp_path) for seed in (1, 2))
+    plain, *_, images = (RunPlan(survey.choose(seed, 0, 2, lambda *_: True), tmp_path) for seed in range(6))
+    assert images.params.image_faults
     pace = Pace(2, adapts=True, is_mixed=True)
     list(pace.watch([plain, images]))
     pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38, cpu_s=10))
@@ -265,16 +313,15 @@ def faults_in(commands):
 
 def test_a_violation_names_its_family_and_the_commands_that_try_the_others(survey, tmp_path):
     summary = survey(Families(broken_by="power-loss"), "--no-shrink")
-    assert summary.reason.startswith("under power-loss: seed 3 failed (lost-write)")
+    assert summary.reason.startswith("under power-loss: seed 2 failed (lost-write)")
     assert table(summary)["power-loss"] == "invalid"
     assert table(summary)["clock-step"] == "not tried: the campaign ended early"
     assert faults_in(summary.other_families) == [
         "all",
-        "crash-images --nodes 3",
+        "partial-partition,slow-link,rolling-restart",
         "clock-step",
-        "rolling-restart",
-        "partial-partition,slow-link",
         "disk-slow,disk-hung",
+        "crash-images --nodes 3",
     ]
     page = write_report(next(tmp_path.glob("campaign/2*"))).read_text()
     assert "not tried: the campaign ended early" in page
