@@ -23,20 +23,9 @@ from telegraft.harness.params.base import Params
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.doubts import NodeCrashed
 from telegraft.harness.verdict.findings import Findings, SanityRow, success_row
-from telegraft.harness.verdict.found_violations import (
-    class_of,
-    counts_of,
-    history_violation,
-    proof_in,
-    reason_of,
-)
+from telegraft.harness.verdict.found_violations import class_of, counts_of, history_violation, proof_in, reason_of
 from telegraft.harness.verdict.hints import FaultsLeftOut, FurtherSearch, RunLonger, TryAgain
-from telegraft.harness.verdict.remarks import (
-    HARNESS_RUN,
-    Command,
-    Doubt,
-    Remark,
-)
+from telegraft.harness.verdict.remarks import HARNESS_RUN, Command, Doubt, Remark
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import (
     CheckedCounts,
@@ -51,11 +40,7 @@ from telegraft.harness.verdict.result_keys import (
     SystemKeys,
     VerdictName,
 )
-from telegraft.harness.verdict.violations import (
-    FailedRestart,
-    Violation,
-    ranked,
-)
+from telegraft.harness.verdict.violations import FailedRestart, Violation, ranked
 from telegraft.harness.workloads.recorder import Tally
 
 MIN_SUCCEEDED = 200

@@ -10,9 +10,7 @@ from telegraft.harness.message import Message, Text, as_message
 from telegraft.harness.verdict import doubts, hints, warnings  # noqa: F401 - a code is known once it is imported
 from telegraft.harness.verdict.hints import ProcessingStopped
 from telegraft.harness.verdict.remarks import Command, Hint
-from telegraft.harness.verdict.result_keys import (
-    ResultKeys,
-)
+from telegraft.harness.verdict.result_keys import ResultKeys
 from telegraft.harness.verdict.violations import FAILED_RESTART, CrashImage, Violation
 
 FAILED_SYNCS = "disk-failing"

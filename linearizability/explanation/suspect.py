@@ -13,12 +13,7 @@ from linearizability.history import OK, Operation
 from linearizability.model import WHOLE, Model
 from linearizability.model_wrappers import HashableState
 from linearizability.search import Engine
-from linearizability.subclass_overrides import (
-    VERSION_HOOKS,
-    ignored_version_hooks,
-    own_methods,
-    version_hooks,
-)
+from linearizability.subclass_overrides import VERSION_HOOKS, ignored_version_hooks, own_methods, version_hooks
 from linearizability.values import name_operation
 from linearizability.verdict import Result
 from linearizability.wording import with_progress

@@ -16,12 +16,7 @@ from linearizability.model import Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES
 from linearizability.models.keyed import Keyed, place_of
-from linearizability.models.operation_parsing import (
-    KV_OPERATIONS,
-    MAP_OPERATIONS,
-    is_word,
-    reject_misread_keys,
-)
+from linearizability.models.operation_parsing import KV_OPERATIONS, MAP_OPERATIONS, is_word, reject_misread_keys
 from linearizability.models.reply_modes import UPDATES, WithReplies
 from linearizability.recording_mistakes.key_shapes import WITHOUT_ARGUMENT, has_argument, sample_of, standard_keys
 from linearizability.recording_mistakes.recorded_keys import have_several_keys

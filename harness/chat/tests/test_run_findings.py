@@ -24,14 +24,7 @@ from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers
 from telegraft.harness.chat.workloads.subscription import Page, Subscription, ignore
 from telegraft.harness.report.page import write_report
 from telegraft.harness.run.phases import Run
-from telegraft.harness.run.tests.conclusion import (
-    check_in,
-    codes,
-    concluded,
-    give_cluster,
-    idle_run,
-    unmet,
-)
+from telegraft.harness.run.tests.conclusion import check_in, codes, concluded, give_cluster, idle_run, unmet
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.impl.chat.commands import Event, Message
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison

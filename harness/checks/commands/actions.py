@@ -14,12 +14,7 @@ from telegraft.harness.message import joined
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    Excuse,
-    FaultNote,
-    NotChecked,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, Excuse, FaultNote, NotChecked
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
 from telegraft.harness.verdict.warnings import ActionChangedNothing
 

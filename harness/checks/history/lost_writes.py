@@ -27,12 +27,7 @@ from telegraft.harness.faults.tier_links import worker_nodes
 from telegraft.harness.params.base import Params
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    UNSETTLED,
-    Comment,
-    Findings,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, UNSETTLED, Comment, Findings
 from telegraft.harness.verdict.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.verdict.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, node_name

@@ -11,10 +11,7 @@ from telegraft.harness.checks.system_check import ServiceCheck, SystemView
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    Excuse,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, Excuse
 from telegraft.harness.workloads.recorded_calls import Caller, Completion
 from telegraft.harness.workloads.recorder import Value
 

@@ -14,12 +14,7 @@ from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.message import Message, joined, prefixed
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.doubts import DiskNotTracked
-from telegraft.harness.verdict.findings import (
-    FaultNote,
-    Findings,
-    PowerLoss,
-    StallNote,
-)
+from telegraft.harness.verdict.findings import FaultNote, Findings, PowerLoss, StallNote
 from telegraft.harness.verdict.hints import PowerLossesLeftOut, tier_label
 from telegraft.harness.verdict.remarks import Hint
 from telegraft.harness.verdict.result_keys import PowerLossKeys, UnjudgedFile

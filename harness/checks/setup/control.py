@@ -22,10 +22,7 @@ from telegraft.harness.checks.history_calls import contradiction_lines
 from telegraft.harness.checks.system_check import SystemCheck, check_here
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    Comment,
-    Findings,
-)
+from telegraft.harness.verdict.findings import Comment, Findings
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload

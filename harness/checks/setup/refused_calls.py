@@ -10,11 +10,7 @@ from telegraft.harness.cluster.tracer.system_calls.refused_calls import ADVICE
 from telegraft.harness.message import joined
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.doubts import FaultNotSupported
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    Excuse,
-    FaultNote,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, Excuse, FaultNote
 
 
 class RefusedCalls(SystemCheck):

@@ -6,10 +6,7 @@ from telegraft.harness.checks.system_check import ServiceCheck
 from telegraft.harness.systems.service.replies import READS
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    Excuse,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, Excuse
 from telegraft.harness.workloads.workload import FINAL_READ
 
 

@@ -38,12 +38,7 @@ from telegraft.harness.systems.service.adapter import scratch_patterns
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.verdict.findings import (
-    NEVER_LOSSES,
-    Excuse,
-    NotChecked,
-    NotReached,
-)
+from telegraft.harness.verdict.findings import NEVER_LOSSES, Excuse, NotChecked, NotReached
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, IMPOSSIBLE_STEP
 from telegraft.harness.workloads.bank_workload import BANK_TOTAL
 

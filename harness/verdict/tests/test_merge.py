@@ -6,10 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    invalid,
-)
+from telegraft.harness.checks.tests.support import VALID, invalid
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import decide, violations_in

@@ -19,14 +19,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
-from linearizability.model import (
-    OUTCOME_UNKNOWN,
-    WHOLE,
-    Model,
-    TrustedPartitions,
-    outcome_suffix,
-    project_by_partition,
-)
+from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, TrustedPartitions, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import (

@@ -18,13 +18,7 @@ from typing import Any, TypeAlias, cast
 from linearizability.fast_check import FastResult
 from linearizability.formats.fields import FINAL_READ
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
-from linearizability.model import (
-    WHOLE,
-    Model,
-    TrustedPartitions,
-    outcome_suffix,
-    project_by_partition,
-)
+from linearizability.model import WHOLE, Model, TrustedPartitions, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.intervals import count_lost, is_hard_to_search, is_long, is_read
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment

@@ -6,13 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from linearizability.shared_output.formatting import (
-    columns,
-    duration,
-    shortened,
-    visible,
-    wrapped,
-)
+from linearizability.shared_output.formatting import columns, duration, shortened, visible, wrapped
 from linearizability.shared_output.html_document import script_json
 
 ANYTHING = st.text(alphabet=st.characters(), max_size=80)

@@ -8,16 +8,7 @@ import trio
 
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
 from telegraft.harness.checks.commands.check_command import CALM_S, CheckCommand, Complaint
-from telegraft.harness.checks.tests.support import (
-    FAULT,
-    VALID,
-    check_of,
-    cluster_of,
-    keys_in,
-    merged,
-    outcome,
-    record,
-)
+from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, keys_in, merged, outcome, record
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.tests.test_log_errors import UNCAUGHT
 from telegraft.harness.faults.nemesis import RECOVERY_S

@@ -8,14 +8,7 @@ import pytest
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.doubled_requests import DoubledRequests
 from telegraft.harness.checks.request_copier import Copy, Route
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    beside,
-    check_of,
-    merged,
-    outcome,
-    service,
-)
+from telegraft.harness.checks.tests.support import VALID, beside, check_of, merged, outcome, service
 from telegraft.harness.report.tests.records import sentences
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.result_keys import CheckOutcome

@@ -19,16 +19,7 @@ from telegraft.harness.checks.commands import digest_calls
 from telegraft.harness.checks.commands.differences import BLOCK_BYTES, BYTES_AFTER, BYTES_BEFORE, differences
 from telegraft.harness.checks.commands.digest_calls import DigestCall, End, Sample, compare
 from telegraft.harness.checks.commands.digest_command import DigestCommand
-from telegraft.harness.checks.tests.support import (
-    FAULT,
-    VALID,
-    check_of,
-    cluster_of,
-    keys_in,
-    merged,
-    outcome,
-    record,
-)
+from telegraft.harness.checks.tests.support import FAULT, VALID, check_of, cluster_of, keys_in, merged, outcome, record
 from telegraft.harness.systems.service.commands import KEPT_BYTES, SHOWN_COLUMNS, SHOWN_LINES, Output
 from telegraft.harness.systems.service.tests.test_commands import adapter
 from telegraft.harness.systems.system import NotDone

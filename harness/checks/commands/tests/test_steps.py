@@ -4,14 +4,7 @@ import pytest
 
 from telegraft.harness.checks.commands.steps import StepCheck, Steps
 from telegraft.harness.checks.setup.shared_files import DataFiles
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    check_of,
-    cluster_of,
-    outcome,
-    service,
-    share_file,
-)
+from telegraft.harness.checks.tests.support import VALID, check_of, cluster_of, outcome, service, share_file
 from telegraft.harness.systems.service.tests.test_protocol import checked, finished
 
 

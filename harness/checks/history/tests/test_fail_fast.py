@@ -10,15 +10,7 @@ from telegraft.harness.checks.history import fail_fast
 from telegraft.harness.checks.history.fail_fast import EVIDENCE_CALLS, FailFast
 from telegraft.harness.checks.history.paged_reads import PagedReads
 from telegraft.harness.checks.setup.control import EVIDENCE
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    beside,
-    check_of,
-    invalid,
-    merged,
-    outcome,
-    service,
-)
+from telegraft.harness.checks.tests.support import VALID, beside, check_of, invalid, merged, outcome, service
 from telegraft.harness.run.fault_phase import FaultPhase
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.checker_process import HistoryCheck

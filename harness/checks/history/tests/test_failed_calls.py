@@ -3,12 +3,7 @@
 import pytest
 
 from telegraft.harness.checks.history.failed_calls import Errors, FailedCalls
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    check_of,
-    record,
-    service,
-)
+from telegraft.harness.checks.tests.support import VALID, check_of, record, service
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 
 

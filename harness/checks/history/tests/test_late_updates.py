@@ -3,13 +3,7 @@
 import pytest
 
 from telegraft.harness.checks.history.late_updates import LateUpdates
-from telegraft.harness.checks.tests.support import (
-    check_of,
-    cluster_of,
-    invalid,
-    merged,
-    outcome,
-)
+from telegraft.harness.checks.tests.support import check_of, cluster_of, invalid, merged, outcome
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.workloads.add_backlog import Shortfall

@@ -7,15 +7,7 @@ import pytest
 from telegraft.harness.campaign.real.suspects import read_timeline, suspects
 from telegraft.harness.checks.history.late_updates import LateUpdates
 from telegraft.harness.checks.history.lost_writes import Losses, _episodes, lost_writes
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    beside,
-    check_of,
-    invalid,
-    merged,
-    params_of,
-    record,
-)
+from telegraft.harness.checks.tests.support import VALID, beside, check_of, invalid, merged, params_of, record
 from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table

@@ -12,11 +12,7 @@ from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.shrink import RunShrinker
 from telegraft.harness.campaign.real.suspects import read_timeline
 from telegraft.harness.checks.history.lost_writes import Losses
-from telegraft.harness.checks.tests.support import (
-    check_of,
-    cluster_of,
-    invalid,
-)
+from telegraft.harness.checks.tests.support import check_of, cluster_of, invalid
 from telegraft.harness.faults.tests.support import plan, system
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.summary import headline_text

@@ -6,11 +6,7 @@ import pytest
 import trio
 
 from telegraft.harness.checks.history.mostly_failing import MostlyFailing
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    MemoryStore,
-    check_of,
-)
+from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.system import Aborted, NotConnected, NotDone, UnknownOutcome

@@ -4,9 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from telegraft.harness.checks.tests.support import (
-    params_of,
-)
+from telegraft.harness.checks.tests.support import params_of
 from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history

@@ -6,13 +6,7 @@ import pytest
 
 from telegraft.harness.checks.history.paged_reads import PagedReads, page_size_of_sets
 from telegraft.harness.checks.setup.tests.test_control import controlled
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    MemoryStore,
-    beside,
-    invalid,
-    outcome,
-)
+from telegraft.harness.checks.tests.support import VALID, MemoryStore, beside, invalid, outcome
 from telegraft.harness.workloads.workload import Request
 
 

@@ -12,10 +12,7 @@ import trio
 
 from telegraft.harness.checks.nodes.disks import LOSSES_NOTED, loss_notes, power_loss_keys
 from telegraft.harness.checks.nodes.failed_restarts import Restarts, exit_error
-from telegraft.harness.checks.tests.support import (
-    params_of,
-    state_of,
-)
+from telegraft.harness.checks.tests.support import params_of, state_of
 from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
 from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk

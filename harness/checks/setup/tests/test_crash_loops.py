@@ -4,10 +4,7 @@ import pytest
 import trio
 
 from telegraft.harness.checks.setup.crash_loops import CrashLoops
-from telegraft.harness.checks.tests.support import (
-    check_of,
-    cluster_of,
-)
+from telegraft.harness.checks.tests.support import check_of, cluster_of
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 
 

@@ -5,13 +5,7 @@ from itertools import count
 import pytest
 
 from telegraft.harness.checks.setup.health_check import HealthCheck
-from telegraft.harness.checks.tests.support import (
-    MemoryStore,
-    check_of,
-    cluster_of,
-    invalid,
-    outcome,
-)
+from telegraft.harness.checks.tests.support import MemoryStore, check_of, cluster_of, invalid, outcome
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.systems.tests.table_system import Table
 

@@ -6,14 +6,7 @@ import trio
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.setup.tests.test_control import controlled, run_after
 from telegraft.harness.checks.setup.tests.test_initial_data import examined
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    MemoryStore,
-    check_of,
-    cluster_of,
-    invalid,
-    outcome,
-)
+from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.verdict.decide import sanity_rows

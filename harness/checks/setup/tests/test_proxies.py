@@ -3,14 +3,7 @@
 import pytest
 
 from telegraft.harness.checks.setup.proxies import Proxies
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    check_of,
-    cluster_of,
-    outcome,
-    record,
-    service,
-)
+from telegraft.harness.checks.tests.support import VALID, check_of, cluster_of, outcome, record, service
 from telegraft.harness.systems.clusters.bypass_detection import Bypass
 
 

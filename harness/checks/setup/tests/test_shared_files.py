@@ -11,15 +11,7 @@ import trio
 
 from telegraft.harness.checks.setup.other_runs import OtherRuns
 from telegraft.harness.checks.setup.shared_files import OTHER_RUN, DataFiles, _SharedFile
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    check_of,
-    cluster_of,
-    invalid,
-    merged,
-    outcome,
-    share_file,
-)
+from telegraft.harness.checks.tests.support import VALID, check_of, cluster_of, invalid, merged, outcome, share_file
 from telegraft.harness.cluster.tracer.files.file_tree import Inotify
 from telegraft.harness.cluster.tracer.tests.forked_tracers import ForkedDisk
 from telegraft.harness.run.tests.conclusion import set_course

@@ -4,15 +4,7 @@ import pytest
 
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.setup.shared_sockets import SharedSockets, find
-from telegraft.harness.checks.tests.support import (
-    beside,
-    check_of,
-    cluster_of,
-    invalid,
-    merged,
-    outcome,
-    share_file,
-)
+from telegraft.harness.checks.tests.support import beside, check_of, cluster_of, invalid, merged, outcome, share_file
 from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.verdict import doubts
 

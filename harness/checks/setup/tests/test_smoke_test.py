@@ -3,12 +3,7 @@
 import pytest
 
 from telegraft.harness.checks.setup.smoke_test import Smoke
-from telegraft.harness.checks.tests.support import (
-    VALID,
-    check_of,
-    keys_in,
-    record,
-)
+from telegraft.harness.checks.tests.support import VALID, check_of, keys_in, record
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.doubts import NodeCrashed
 from telegraft.harness.verdict.findings import Findings

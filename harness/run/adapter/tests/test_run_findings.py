@@ -9,13 +9,7 @@ import pytest
 from telegraft.harness.checks.history.late_updates import LateUpdates
 from telegraft.harness.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
 from telegraft.harness.run.adapter.final_reads import FinalReads
-from telegraft.harness.run.tests.conclusion import (
-    codes,
-    concluded,
-    give_cluster,
-    idle_run,
-    set_course,
-)
+from telegraft.harness.run.tests.conclusion import codes, concluded, give_cluster, idle_run, set_course
 from telegraft.harness.systems import System
 from telegraft.harness.systems.clusters.bypass_detection import Bypass
 from telegraft.harness.systems.clusters.system_cluster import SystemCluster

@@ -8,10 +8,7 @@ import pytest
 import trio
 
 from telegraft.harness.params.base import Checker
-from telegraft.harness.run.tests.conclusion import (
-    codes,
-    concluded,
-)
+from telegraft.harness.run.tests.conclusion import codes, concluded
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table, recover_and_read, system_run
