@@ -503,7 +503,7 @@ class RefusingMember(Violation, code=REFUSING_MEMBER):
     @property
     def explanation(self) -> str:
         return sentences(
-            f"It makes no progress, {'until it is restarted' if self.is_cured else 'even after a restart'}",
+            f"It makes no progress {'until it is restarted' if self.is_cured else 'even after a restart'}",
             f"A client gets: {self.answer}",
             self.error and f"Its log: {self.error}",
         )

@@ -183,6 +183,7 @@ class StuckMembers:
         refusal = self._refusing[number]
         faults = faults_between(self._run.folder.history, refusal.served_ns, refusal.failed_ns)
         served_s = refusal.served_ns / NS_PER_S
+        failed_s = refusal.failed_ns / NS_PER_S
         return RefusingMember(
             node=number,
             name=self._originals[number].label,
@@ -191,9 +192,9 @@ class StuckMembers:
             error=result.before_restart.error,
             is_cured=result.outcome == "rejoined",
             since_s=served_s,
-            at_s=refusal.failed_ns / NS_PER_S,
+            at_s=failed_s,
             faults=faults.active,
-            fault_context=f"It last served at {served_s:.1f} s. {faults.sentence}",
+            fault_context=f"It last served at {served_s:.1f} s, and failed from {failed_s:.1f} s on. {faults.sentence}",
         )
 
     def _note(self, number: int, result: Rejoining) -> None:
