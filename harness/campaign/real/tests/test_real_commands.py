@@ -186,7 +186,7 @@ def test_error_of_every_update_arrives_before_the_result_and_explains_the_deadli
     assert [notice.subject for notice in notices] == ["write"]
     assert "status 404" in notices[0].text
     assert isinstance(result, NeverWorked)
-    assert "status 404" in result.reason
+    assert "status 404" in str(result.reason)
 
 
 def test_notices_of_one_subject_are_printed_once(capsys):

@@ -165,7 +165,7 @@ def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
 def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
     slow = f"[tier.worker]\ncommand = \"sh -c 'sleep 4; exec {RUN} worker'\"\nrestart = true"
     load = sized(["--clients=3", "--rate=12"], [])
-    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape", *load)
+    arguments = flags(application(more=slow), "--minutes=0.9", "--faults=all", "--jobs=1", "--fixed-shape", *load)
     record = run_harness([flag for flag in arguments if flag != "--seed=1"])
     assert record["verdict"] == "valid", record["reason"]
     assert "left out: " in record["reason"]
