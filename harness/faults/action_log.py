@@ -42,6 +42,6 @@ class ActionLog:
     """The members whose files were removed, until a digest shows that they have the data again. One that forwards its
     requests serves without it."""
     has_left_out_kill: bool = False
-    """Whether the closing kill was left out, because a member was not sound."""
+    """Whether the closing kill was left out, because it might have cured a member."""
     obstacle: str = ""
     """Why the schedule has ended at an action."""

@@ -3,7 +3,7 @@
 A call takes no time from other faults. Each action is called in every window of a timeline of its own, on one member
 after the other. Just before each fault on the quorum, one action is called on its victim, so that the fault strikes
 during the call or shortly after it. Some damage shows only at the next start, so a *closing kill* follows all actions,
-once the members have been found sound.
+once every member serves and shows all data.
 Most of those calls meet a fault, and may fail. So each action is also called when the cluster is known to be whole:
 before the first fault, and after each action with ``while_down``. The schedule stops for these calls.
 

@@ -45,7 +45,7 @@ async def have_caught_up(members: tuple[int, ...], target: Target, operations: O
         return await target.wait_until_equal()
 
 
-async def is_sound(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+async def is_consistent(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
     """Wait until these members have caught up and show all data. Return False if they do not."""
     if not await have_caught_up(members, target, operations):
         return False

@@ -182,7 +182,7 @@ def _by_time(run: RecordedRun, op: Operation) -> Html:
 def _by_content(run: RecordedRun, op: Operation) -> Html:
     node = run.completion_field(op, "node")
     has_files = node is not None and (run.folder / "nodes" / str(node)).is_dir()
-    files = (t", and its data in <code>{node}/</code>") if has_files else EMPTY
+    files = t", and its data in <code>{node}/</code>" if has_files else EMPTY
     return html(t"<li><b>#{op.index}</b> {run.request_text(op)}{_log_file(node)}{files}</li>")
 
 

@@ -177,7 +177,7 @@ def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]
 
 
 def _paragraph(line: Line) -> Html:
-    similar = (t" <i>and {count(line.similar)} similar</i>") if line.similar else EMPTY
+    similar = t" <i>and {count(line.similar)} similar</i>" if line.similar else EMPTY
     return html(t"<p><b>{_seconds(line.at)}</b> {shortened(line.text, MAX_COLUMNS)}{similar}</p>")
 
 

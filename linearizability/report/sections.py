@@ -106,7 +106,7 @@ def _first_few(paragraphs: Sequence[Html], limit: int, noun: str) -> Html:
 
 def copyable(caption: str, element_id: str, text: str) -> Html:
     """Return HTML that shows a shell command with a button for copying it."""
-    named = (t'<span class="caption">{caption}</span>') if caption else EMPTY
+    named = t'<span class="caption">{caption}</span>' if caption else EMPTY
     return html(t'<div class="replay">{named}<code id="{element_id}">{text}</code>{copy_button(element_id)}</div>')
 
 
@@ -140,7 +140,7 @@ def contradiction(
     plain = "\n".join(
         [*cycle_lines(cycle, cases, guarantee), "", *drawing.text_lines()] if cycle else drawing.text_lines()
     )
-    reason = (t'<p class="reason">{prose(sentence(details))}</p>') if details and not cycle else EMPTY
+    reason = t'<p class="reason">{prose(sentence(details))}</p>' if details and not cycle else EMPTY
     return section(
         "contradiction",
         "Contradiction",

@@ -131,7 +131,7 @@ def steps(trace: Trace) -> Html:
 
 def article(trace: Trace, step: Step) -> Html:
     last = step.number == len(trace.steps)
-    after = (t'<p class="ending">{ending(trace)}</p>') if last and ending(trace) else EMPTY
+    after = t'<p class="ending">{ending(trace)}</p>' if last and ending(trace) else EMPTY
     tables = state_tables(trace.narration, trace.path.states[step.number], step.changes)
     return html(
         t'<article class="step{" broken" if step.violated else ""}" id="step-{step.number}">'
@@ -141,7 +141,7 @@ def article(trace: Trace, step: Step) -> Html:
 
 
 def headline(step: Step) -> Html:
-    actor = (t'<span class="actor">{step.actor}</span> ') if step.actor else EMPTY
+    actor = t'<span class="actor">{step.actor}</span> ' if step.actor else EMPTY
     return html(t"{actor}<code>{step.words}</code>")
 
 

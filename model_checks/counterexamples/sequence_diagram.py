@@ -200,7 +200,7 @@ class Diagram:
         shapes += html(self._log(place, log) for log in row.logs)
 
         number = self._first_number + at
-        time = (t"<time>{row.time}</time> ") if row.time else EMPTY
+        time = t"<time>{row.time}</time> " if row.time else EMPTY
         caption = _truncate(row.caption, CAPTION_COLUMNS) if self._layout is WIDE else row.caption
         cells = html(t"<b>{number}</b>{self._svg(place.height, shapes)}<p>{time}{caption}</p>")
         if at == self._loops_to:
@@ -273,7 +273,7 @@ class Diagram:
 
         if message.label:
             drawn.append(_label(start_x, start_y, dest, message.label))
-        tooltip = (t"<title>{message.tooltip}</title>") if message.tooltip else EMPTY
+        tooltip = t"<title>{message.tooltip}</title>" if message.tooltip else EMPTY
         return html(t'<g class="flight">{tooltip}{drawn}</g>')
 
 
@@ -302,7 +302,7 @@ def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> Html:
 
 def _label(x: float, y: float, dest: float, label: str) -> Html:
     left = dest < x
-    anchor = (t' text-anchor="end"') if left else EMPTY
+    anchor = t' text-anchor="end"' if left else EMPTY
     at = t'x="{_n(x - 10 if left else x + 10)}" y="{_n(y - 3)}"'
     return html(t'<text class="label" {at}{anchor}>{_truncate(label, ARROW_COLUMNS)}</text>')
 

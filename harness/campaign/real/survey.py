@@ -30,7 +30,7 @@ FIRST_RUN_DURATIONS = 1.5
 """While a search is waiting, a run's faults get this share of the remaining time, or this multiple of their own."""
 
 EARLY_TURNS = 3
-"""After so many runs, a search that still has an untested family no longer goes before the others."""
+"""The number of runs for which a search with an untested family has priority."""
 
 MARGIN = 1.5
 """A run that was cut short would have taken longer."""
@@ -73,7 +73,7 @@ class Survey:
             name: why for search in searches for name in search.rows if (why := search.obstacle_of(name))
         }
         self._completed: set[str] = set()  # the rows that a run has tried without running out of time
-        self._in_vain: set[str] = set()  # the families that a valid run has injected, but could not test
+        self._untestable: set[str] = set()  # the families that a valid run has injected, but could not test
         self._blamed: dict[int, list[str]] = {}  # by invalid seed
 
     # --- the next run ---
@@ -132,7 +132,7 @@ class Survey:
 
     def _untested(self, search: Search) -> list[str]:
         """Return those of its families that apply, but have been neither tested nor found in doubt."""
-        settled = {IMAGES_WITH_POWER_LOSS, *self._obstacles, *self._in_vain}.union(*self._blamed.values())
+        settled = {IMAGES_WITH_POWER_LOSS, *self._obstacles, *self._untestable}.union(*self._blamed.values())
         rows = (self._rows[name] for name in search.rows if name not in settled)
         return [row.family for row in rows if row.result == "not-tried" and not row.tried]
 
@@ -155,8 +155,8 @@ class Survey:
 
         result = outcome.result
         excuse = why_incomplete(result) if result.verdict == "unknown" else ""
-        is_cramped = search is not turn.search and excuse == NO_EFFECT and _has_tested_all_injected(result)
-        if search.is_default and excuse != TIME_ENDED and not is_cramped:  # every system must be able to take these
+        had_no_room = search is not turn.search and excuse == NO_EFFECT and _has_tested_all_injected(result)
+        if search.is_default and excuse != TIME_ENDED and not had_no_room:  # every system must be able to take these
             excuse = ""
         if excuse in ("", TIME_ENDED, NO_EFFECT):
             self._count(search, result)
@@ -170,7 +170,9 @@ class Survey:
         if result.verdict != "invalid" and excuse in ("", NO_EFFECT):
             self._completed.update(name for name in search.rows if search.has_images or _tested(result, name))
         if result.verdict == "valid" and TimeEnded() not in result.coded_hints:
-            self._in_vain.update(name for name in search.rows if result.faults.get(name) and not _tested(result, name))
+            self._untestable.update(
+                name for name in search.rows if result.faults.get(name) and not _tested(result, name)
+            )
         if excuse and excuse != TIME_ENDED:
             self._set_aside(turn, excuse, result)
         return excuse
@@ -243,7 +245,7 @@ class Survey:
                 row = FamilyResult(name, reason=self._obstacles[name])
             elif row.result == "not-tried" and row.tried:
                 row = replace(row, result="unknown", reason=ONLY_BESIDE_VIOLATION)
-            elif row.result == "not-tried" and name in self._in_vain:
+            elif row.result == "not-tried" and name in self._untestable:
                 row = replace(row, reason=NO_EFFECT)
             elif row.result == "not-tried":
                 row = replace(row, reason=ENDED_EARLY if has_ended_early else NO_TIME)

@@ -137,7 +137,7 @@ class CheckCommand(ServiceCheck):
         """Repeat the command through a node until it passes."""
         return await self._repeat(partial(self._call, node), limit_s)
 
-    async def comes_to_pass(self, nodes: Collection[int]) -> bool:
+    async def passes_in_time(self, nodes: Collection[int]) -> bool:
         """Return whether the command, if there is one, passes in time through each of these nodes."""
         for node in nodes if self.system.description.check else ():
             if isinstance(await self.wait_for_pass(node, self.system.patience_s), Complaint):

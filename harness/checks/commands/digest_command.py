@@ -40,6 +40,9 @@ SAVED = "The whole outputs are in nodes/N.digest.txt of the run folder"
 
 CHANGE_POLL_S = 1.0
 
+CATCH_UP_S = 5.0
+"""Members usually agree within this time. If a run is interrupted after a longer difference, that is a doubt."""
+
 
 class DigestCommand(ServiceCheck):
     def __init__(self, run: SystemView, system: System) -> None:
@@ -55,6 +58,8 @@ class DigestCommand(ServiceCheck):
         self._last: Sample | None = None
         self._agreed_ns = 0
         self._differed_ns = 0
+        self._latest: dict[int, bytes] = {}  # the hash of each member's last output
+        self._unfinished_s = 0.0  # the time of a comparison that was interrupted while the members differed
 
     async def compare(self, members: Collection[int], *, quiet_s: float, patience_s: float) -> Comparison:
         """Both times are longer on a busy machine."""
@@ -71,6 +76,19 @@ class DigestCommand(ServiceCheck):
         with self.run.machine.move_on_after(limit_s):
             await self.system.run_digest(call, self.cluster.sites[node])
         self._has_changed |= self._is_new(call)
+        if not call.failure:
+            self._latest[node] = call.stdout.hash.digest()
+
+    async def _compare_at_rest(self, members: Collection[int]) -> Comparison:
+        patience_s = self.system.patience_s
+        began_s = trio.current_time()
+        self._latest.clear()
+        try:
+            return await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
+        except trio.Cancelled:
+            if self.run.is_interrupted and len(set(self._latest.values())) > 1:
+                self._unfinished_s = trio.current_time() - began_s
+            raise
 
     def _is_new(self, call: DigestCall) -> bool:
         """Return whether it has given another digest than that before the workload."""
@@ -106,8 +124,7 @@ class DigestCommand(ServiceCheck):
         """Return None if the members do not come to agree, and else those that have thereby shown to have data."""
         if not self._first:
             return ()
-        patience_s = self.system.patience_s
-        comparison = await self.compare(self._members(), quiet_s=patience_s, patience_s=patience_s)
+        comparison = await self._compare_at_rest(self._members())
         if comparison.end is not End.EQUAL:
             return None
         calls = comparison.sample.calls
@@ -123,9 +140,9 @@ class DigestCommand(ServiceCheck):
 
     async def after_final_reads(self) -> None:
         self._has_workload_ended = True
-        if (
-            not self._first or self.run.course.liveness or self.run.course.faults_end == "fail-fast"
-        ):  # either has its own finding
+        course = self.run.course
+        has_other_finding = course.liveness or course.faults_end == "fail-fast"
+        if not self._first or has_other_finding:
             return
         members = self._members()
         if len(members) < 2:
@@ -134,11 +151,10 @@ class DigestCommand(ServiceCheck):
         if excused := sorted(self.cluster.sites.keys() - members):
             self._gaps.append(f"the `digest` of {list_nodes(excused, {})}, which a fault has excused")
 
-        patience_s = self.system.patience_s
         self.run.progress.enter("comparing the members by `digest`")
-        self.run.progress.expect_delay(patience_s)
+        self.run.progress.expect_delay(self.system.patience_s)
         self._differed_ns = self.run.recorder.now_ns()
-        comparison = await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
+        comparison = await self._compare_at_rest(members)
         self._last = comparison.sample
         if len(self._last.camps) > 1:
             self._save(self._last)
@@ -178,6 +194,8 @@ class DigestCommand(ServiceCheck):
             yield self._violation()
         elif self.verdict == "valid":
             yield Covered(str(self._reason))
+        elif self._unfinished_s >= CATCH_UP_S * self.run.time_scale:
+            yield doubts.DigestUndecided(detail=f"the members still differed after {self._unfinished_s:.0f} s")
         yield from map(NotChecked, self._gaps)
 
     def _violation(self) -> DigestMismatch:

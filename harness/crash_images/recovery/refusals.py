@@ -19,7 +19,7 @@ class Refusal(NamedTuple):
     missed: int  # the updates that its peers have acknowledged since
 
 
-def turns_away(failure: Value) -> bool:
+def is_error_reply(failure: Value) -> bool:
     """Return whether an unsuccessful call was refused."""
     return not (failure.get("timed_out") or "is_beyond_limit" in failure or NO_REFUSAL.search(str(failure["detail"])))
 
@@ -45,7 +45,7 @@ def refusing_members(history: Path, reads: Collection[str]) -> dict[int, Refusal
                     served_before.add(node)
             elif record["type"] != "invoke" and (node := record["value"].get("node")):
                 failed_ns.setdefault(node, record["time"])
-                is_refusing[node] = turns_away(record["value"])
+                is_refusing[node] = is_error_reply(record["value"])
 
     if not has_fault or len(served_before) < 2:
         return {}

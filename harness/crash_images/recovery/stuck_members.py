@@ -29,7 +29,7 @@ from telegraft.harness.checks.system_check import SystemView
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery import rejoining
-from telegraft.harness.crash_images.recovery.refusals import Refusal, turns_away
+from telegraft.harness.crash_images.recovery.refusals import Refusal, is_error_reply
 from telegraft.harness.crash_images.recovery.rejoining import Member, Rejoining
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
@@ -57,8 +57,9 @@ REFUSES_EMPTY = "exits in an empty directory"
 
 
 class StuckMembers:
-    """Examines the ``refusing`` members, and those that are ``absent`` since a crash and have missed so many updates.
+    """Examines the ``refusing`` members, and the ``absent`` ones, which have not served since a crash.
 
+    ``absent`` has the number of updates that each has missed.
     Until ``aclose``, the cluster has stand-ins for the nodes that were restarted.
     """
 
@@ -323,7 +324,7 @@ class StuckMembers:
             self._workload.observe(self._client, request, done.reply)
             return True
         self._answers[number] = visible(" ".join(str(done.value["detail"]).split()))
-        if must_refuse and not (is_prompt and turns_away(done.value)):
+        if must_refuse and not (is_prompt and is_error_reply(done.value)):
             del self._refusing[number]
         if done.value["timed_out"]:  # a member that answers slowly still serves
             self._timeouts_s[number] = max(timeout_s, min(2 * timeout_s, self._step_s))

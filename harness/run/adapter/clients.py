@@ -168,7 +168,7 @@ class AdapterClients(Clients[SystemParams, SystemCluster]):
         self.workload.nodes = sorted(cluster.serving & cluster.sites.keys())
         if not await self.workload.shows_everything():
             return False
-        return self._list.check is None or await self._list.check.comes_to_pass(self.workload.nodes)
+        return self._list.check is None or await self._list.check.passes_in_time(self.workload.nodes)
 
     def time_for_faults_s(self) -> float:
         """A schedule waits for restarts and for a busy machine, so a campaign cannot foresee its length.

@@ -221,7 +221,7 @@ def _validate(op: Operation) -> None:
         return
 
     if not isinstance(input, tuple) or len(input) != 2 or not isinstance(input[1], list | tuple) or len(input[1]) != 2:
-        raise HistoryError.at(op.index, f"{literal(input)}", advice="Give the value [name of the log, value], or sizes")
+        raise HistoryError.at(op.index, literal(input), advice="Give the value [name of the log, value], or sizes")
     if not isinstance(input[1][0], str):
         raise HistoryError.at(op.index, f"invalid log name {literal(input[1][0])}", advice="Names are strings")
     validate(rewrite(op, (input[0], input[1][1]), output))

@@ -169,4 +169,4 @@ def _shown(value: Any) -> str:
 
 
 def _error(op: Operation, fault: str, advice: str) -> HistoryError:
-    return HistoryError.at(op.index, f"{fault}", advice=advice)
+    return HistoryError.at(op.index, fault, advice=advice)

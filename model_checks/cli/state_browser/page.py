@@ -118,7 +118,7 @@ def _choice(one: NextStep, choices: Sequence[int]) -> Html:
         notes += html(t'<p class="bound">leads outside the bound {one.bound}</p>')
     if one.back_to is not None:
         notes += html(t'<p class="nothing">leads back to the state of step {one.back_to}</p>')
-    kind = (t' class="broken"') if step.violated else EMPTY
+    kind = t' class="broken"' if step.violated else EMPTY
     return html(
         t'<li{kind}><a class="choice" href="{url_for([*choices, one.number])}" title="{step.text}">'
         t"{headline(step)}</a>{step_body(step)}{notes}</li>"

@@ -356,3 +356,10 @@ def test_complaint_quotes_an_uncaught_error_and_not_its_trace(error, log, status
     call.stderr.add(log.encode())
     assert call.complaint.endswith(f": {error}")
     assert not call.has_passed
+
+
+@pytest.mark.parametrize(("answer", "passes"), [(PASS, True), (FAILS, False)])
+async def test_the_closing_kill_needs_a_pass_through_every_node(answer, passes, prepared, autojump_clock):
+    check = await prepared()
+    answering(check, lambda at_s, node: answer if node == 3 else PASS)
+    assert await check.passes_in_time([1, 2, 3]) == passes

@@ -1,10 +1,12 @@
 """Each answer of ``digest`` is a function of the time and the node. It gives stdout, or the status and both streams."""
 
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
 
+from telegraft.harness.campaign.real.incomplete_runs import is_short_of_time
 from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.checks.tests.support import (
     FAULT,
@@ -22,6 +24,7 @@ from telegraft.harness.report.digest_section import digest_section
 from telegraft.harness.report.scope import DIGESTS, scope_of_checks
 from telegraft.harness.systems.service.tests.test_commands import adapter
 from telegraft.harness.systems.system import NotDone
+from telegraft.harness.verdict.doubts import Interrupted
 from telegraft.harness.verdict.findings import Excuse
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH
@@ -80,6 +83,21 @@ async def compared(check, answer):
     with trio.fail_after(4 * PATIENCE_S):
         await check.after_final_reads()
     return outcome(check, VALID)
+
+
+@pytest.mark.parametrize("wait", ["after_final_reads", "wait_until_equal"])
+@pytest.mark.parametrize(
+    ("answer", "waited_s", "is_suspicious"), [(third("99"), 9, True), (third("99"), 2, False), (third(HANG), 9, False)]
+)
+async def test_a_lasting_difference_is_no_lack_of_time(wait, answer, waited_s, is_suspicious, prepared, autojump_clock):
+    check = await prepared()
+    answering(check, answer)
+    check.run.supervisor.is_interrupted = True
+    with trio.move_on_after(waited_s):
+        await getattr(check, wait)()
+    found = [Interrupted(obstacle=""), *merged(check, VALID).doubts]
+    result = SimpleNamespace(coded_doubts=found, operations={"read": 1})
+    assert is_short_of_time(result) != is_suspicious
 
 
 def result_of(check):
