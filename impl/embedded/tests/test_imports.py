@@ -43,6 +43,7 @@ async def main():
         with contextlib.suppress(Exception):
             await first.query(0)
         await first.add_member(2, addresses[1], learner=True)
+        await second.wait_for_status(lambda status: status.leader_id)  # the change is committed without a learner
         await second.execute(1, timeout_s=60)
         await second.wait_for(lambda count: count == 46, 1)
         await second.digest()
