@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Literal, Self
 from pydantic import Field, model_validator
 
 from telegraft.harness.cluster.network.wire import Distance
-from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.faults.cluster_schedule import FAULT_S
 from telegraft.harness.params.base import (
     DEFAULT_CHATS,
     DEFAULT_FAULTS,

@@ -55,7 +55,7 @@ lazy from telegraft.harness.campaign.console import choose_seeds
 lazy from telegraft.harness.campaign.real.campaign import Campaign
 lazy from telegraft.harness.campaign.real.execution import execute_campaign
 lazy from telegraft.harness.campaign.real.searches import searches_of
-lazy from telegraft.harness.campaign.real.shapes import campaign_params
+lazy from telegraft.harness.campaign.real.shapes import Load, campaign_params
 lazy from telegraft.harness.campaign.real.survey import Survey
 lazy from telegraft.harness.chat.options import check_workload
 lazy from telegraft.harness.run.run_setup import check_shape, params_of_system, with_schedule_file
@@ -305,8 +305,8 @@ def run_command(
             execute_run(params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown)
         )
 
-    def params_of(search: Params, seed: int, is_plain: bool) -> Params:
-        return campaign_params(search, schedule, seed, draws_shape=not (fixed_shape or is_plain), given=given_load)
+    def params_of(search: Params, seed: int, load: Load = "drawn") -> Params:
+        return campaign_params(search, schedule, seed, load, has_fixed_shape=fixed_shape, given=given_load)
 
     survey = None
     if minutes is not None and typed.isdisjoint({"--faults", "--schedule"}):
@@ -314,7 +314,7 @@ def run_command(
         survey = Survey(searches, params_of, partial(search_command, context))
         params = searches[0].params
     campaign = Campaign(
-        partial(params_of, params, is_plain=False),
+        partial(params_of, params),
         partial(campaign_command, context),
         *choose_seeds(seeds, minutes),
         shrink_s=0 if no_shrink else REAL_SHRINK_S,

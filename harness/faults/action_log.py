@@ -32,6 +32,8 @@ class ActionLog:
     successes: Counter[str] = field(default_factory=Counter)
     failures: dict[str, str] = field(default_factory=dict)
     """The last error of each action's commands."""
+    stops: Counter[tuple[str, int]] = field(default_factory=Counter)
+    """How often each action with ``while_down`` has gone to each member."""
     broken_calls: list[BrokenCall] = field(default_factory=list)
     removals: list[Removal] = field(default_factory=list)
     changed_files: set[str] = field(default_factory=set)

@@ -38,7 +38,7 @@ async def drain(target: Target) -> None:
 
 async def have_caught_up(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
     """Wait until these members have caught up. Return False if they do not."""
-    if not await _have_served(members, target, operations):
+    if not (await becomes_healthy(target) and await have_served(members, target, operations)):
         return False
     with target.resting():
         await drain(target)
@@ -53,12 +53,13 @@ async def is_consistent(members: tuple[int, ...], target: Target, operations: Op
         return await target.shows_everything()
 
 
-async def _have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
-    """Wait until the cluster is healthy and each of these members has served a client. Return False if it does not."""
-    if not await becomes_healthy(target):
-        return False
+async def have_served(members: tuple[int, ...], target: Target, operations: Operations, successes: int = 0) -> bool:
+    """Wait until each of these members has served a client, and this many operations have succeeded.
 
+    Return False if that takes too long, or if a member has crashed.
+    """
     nodes = target.cluster.nodes
+    enough = operations.operations_succeeded + successes
     before = operations.replies_by_node.copy()
     failures = -1
     failed_s = 0.0
@@ -69,7 +70,7 @@ async def _have_served(members: tuple[int, ...], target: Target, operations: Ope
             failures = latest
             failed_s = trio.current_time()
         expected = [number for number in members if not nodes[number].may_exit]  # damage may keep the others down
-        if any(nodes[number].state != "up" for number in expected):
+        if any(nodes[number].state != "up" for number in expected) or operations.operations_succeeded < enough:
             return False
         have_replied = all(operations.replies_by_node[number] > before[number] for number in expected)
         return have_replied or trio.current_time() - failed_s >= FLAWLESS_S

@@ -1,4 +1,4 @@
-"""Defines the kills with which ``crash-images`` makes the members of a cluster catch up, unless the run has its own.
+"""Times the kills with which ``crash-images`` makes the members of a cluster catch up, unless the run has its own.
 
 1. The leader is down briefly. It misses an election, and catches up from the log.
 2. The leader is down for thousands of updates, so that it needs a snapshot. The clients send those without pauses.
@@ -13,19 +13,15 @@ from collections import Counter
 import trio
 from msgspec.structs import replace
 
-from telegraft.harness.cluster.topology import ALL_TIERS
 from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.effects import FEW_UPDATES, reach_updates
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.ledger import FaultLedger
-from telegraft.harness.faults.schedule_slots import LEAD_IN_S, ScheduleParams
-from telegraft.harness.randomness import substream
 
 BRIEF = "brief-episode"
 LONG = "long-episode"
 RESTART = "restart-episode"
 """The values of ``FaultPlan.kind``."""
-
-BRIEF_UPDATES = 20
 
 UPDATES_PER_S = 200
 """The long outage lasts for this many updates per second of ``--duration``. The default thus gives 6,000, and etcd
@@ -36,8 +32,6 @@ LONGEST_DURATIONS = 1.5
 
 STALL_FAILOVERS = 3
 """An outage ends if no update succeeds for this many times as long as a failover may take."""
-
-RESTART_S = 0.5
 
 GAP_S = 1.0
 """Between a healthy cluster and the next episode."""
@@ -52,29 +46,6 @@ SERVING_S = 10.0
 
 def is_episode(plan: FaultPlan) -> bool:
     return plan.kind in (BRIEF, LONG, RESTART)
-
-
-def plan_episodes(params: ScheduleParams) -> tuple[FaultPlan, ...]:
-    """Each has the least duration of its outage."""
-    failover_s = params.quorum_fault_s[0]
-    members = params.topology.nodes_of(ALL_TIERS)
-    rng = substream(params.seed, "schedule", "order")
-    plans: list[FaultPlan] = []
-    for kind, count, duration_s in ((BRIEF, 1, failover_s), (LONG, 1, failover_s), (RESTART, len(members), RESTART_S)):
-        plan = FaultPlan(
-            index=len(plans),
-            start_ms=plans[-1].end_ms + round(1000 * GAP_S) if plans else round(1000 * LEAD_IN_S),
-            duration_ms=round(1000 * duration_s),
-            family="kill",
-            kind=kind,
-            aim="leader",
-            count=count,
-            order=tuple(rng.sample(members, len(members))),
-            reset=False,
-            seed=params.seed,
-        )
-        plans.append(plan)
-    return tuple(plans)
 
 
 class Episodes:
@@ -99,25 +70,14 @@ class Episodes:
     async def wait_for_updates(self, plan: FaultPlan) -> None:
         """Return once the victim, which has just been killed, has missed enough."""
         if plan.kind == BRIEF:
-            self._has_stalled = not await self._reach(BRIEF_UPDATES, plan)
+            self._has_stalled = not await self._reach(FEW_UPDATES, plan)
         elif plan.kind == LONG:
             with self._target.hurrying():
                 await self._reach(round(UPDATES_PER_S * self._duration_s), plan)
 
     async def _reach(self, updates: int, plan: FaultPlan) -> bool:
         """Return whether this many further updates have succeeded in time."""
-        ledger = self._ledger
-        enough = ledger.updates + updates
-        with next(iter(self._target.cluster.nodes.values())).move_on_after(self._longest_outage_s(plan)):
-            while ledger.updates < enough:
-                if not await self._has_further_update(_stall_s(plan)):
-                    break
-        return ledger.updates >= enough
-
-    async def _has_further_update(self, limit_s: float) -> bool:
-        before = self._ledger.updates
-        await wait_until(lambda: self._ledger.updates > before, self._target, limit_s)
-        return self._ledger.updates > before
+        return await reach_updates(updates, self._target, self._ledger, self._longest_outage_s(plan), _stall_s(plan))
 
     async def wait_for_members(self, restarted: tuple[int, ...], replies: Counter[int]) -> bool:
         """Return whether the cluster is healthy. A member may call itself so before it has caught up."""

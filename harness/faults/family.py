@@ -2,8 +2,9 @@
 
 Plans are generated before the run, so a plan holds every random choice: kind, start, duration, number of victims and an
 order of the nodes. The leader is not yet known then, so a plan aims at a role: ``leader`` moves the current leader to
-the front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. When the plan is due,
-``Family.prepare`` takes the first ``count`` nodes and returns a ``Fault`` that can be started and healed.
+the front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. ``previous`` puts the victims
+of the fault before it first. When the plan is due, ``Family.prepare`` takes the first ``count`` nodes and returns a
+``Fault`` that can be started and healed.
 In a system with tiers, most plans order only the nodes of one tier.
 
 To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in
@@ -27,7 +28,11 @@ from telegraft.harness.faults.action_log import ActionLog
 from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.randomness import substream
 
-Aim: TypeAlias = Literal["leader", "follower", "anyone"]
+Aim: TypeAlias = Literal["leader", "follower", "anyone", "previous"]
+
+Beginning: TypeAlias = Literal["on-time", "when-serving", "during-previous", "on-return"]
+"""When a fault begins: at its time; once every member serves after the fault before it; during that fault, but no later
+than the election that it causes; or as soon as its victims are back."""
 
 TargetName: TypeAlias = Literal["leader", "follower", "minority", "majority", "all"]
 
@@ -75,6 +80,13 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     tier: str = ALL_TIERS
     callers: Callers = ()  # see ``telegraft.harness.faults.tier_links``
     awaits_workers: bool = False  # see ``telegraft.harness.faults.worker_readiness``
+    begins: Beginning = "on-time"
+    missed_updates: int = 0  # lets a paced fault end once it has had its effect; see ``effects``
+
+    @property
+    def is_paced(self) -> bool:
+        """Whether it begins at an event; see ``telegraft.harness.faults.sequence``."""
+        return self.begins != "on-time"
 
     @property
     def is_aimed(self) -> bool:
@@ -202,7 +214,7 @@ def target_names(topology: Topology) -> tuple[str, ...]:
 
 def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
     """Return the nodes to disrupt: the first ``plan.count`` of ``plan.order``, moving the leader per ``plan.aim``."""
-    leader = None if plan.aim == "anyone" else target.leader()
+    leader = target.leader() if plan.aim in ("leader", "follower") else None
     if leader is None or leader not in plan.order:
         return plan.order[: plan.count]
     others = tuple(node for node in plan.order if node != leader)

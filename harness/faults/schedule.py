@@ -1,60 +1,36 @@
-"""Generates a run's fault schedule from its seed, so that the same seed injects the same faults at the same times.
+"""Generates a run's fault schedule from its seed, so that the same seed injects the same faults in the same order.
 
-Faults that take nodes out of the quorum share one timeline, made of time slots of a few seconds and gaps in which the
-cluster can recover. A kill, a partition and a pause each hit the leader once, every other such family gets one slot,
-and the remaining slots are filled at random. Some slots have a second fault nested in the first, so at most two
-overlap. The other families run at the same time, on timelines of their own (``Track``) that are divided into windows.
-
-In a short run, slots and windows shrink until each requested family has one, but no fault becomes shorter than its
-minimum. The verdict names the families that did not fit.
-
-With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
-If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
-(``telegraft.harness.faults.chain``), and may then hit a follower instead of the leader.
-
-A system with tiers needs other faults, which ``telegraft.harness.faults.tier_schedule`` places. With only
-``crash-images``, a cluster gets those of ``telegraft.harness.faults.episodes``. Actions are added last, by
-``telegraft.harness.faults.action_schedule``.
+``cluster_schedule`` or ``tier_schedule`` places the faults. This module aims the kills, and lets some kills of one node
+begin a chain (``telegraft.harness.faults.chain``), which may then hit a follower instead of the leader. Actions are
+added last, by ``action_schedule``.
 """
 
 import itertools
 import random
-from collections.abc import Iterable
-from dataclasses import asdict, replace
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
 
 import msgspec
 
 from telegraft.harness.faults.action_schedule import with_actions
 from telegraft.harness.faults.chain import draw_chain
-from telegraft.harness.faults.episodes import plan_episodes
+from telegraft.harness.faults.cluster_schedule import (
+    LEADER_FAMILIES,
+    place_cluster_faults,
+    place_episodes,
+    place_random_faults,
+)
 from telegraft.harness.faults.families.kill import Kill, draw_crashes
-from telegraft.harness.faults.families.rolling_restart import GRACEFUL, RollingRestart
-from telegraft.harness.faults.family import Draw, FaultPlan, Track
+from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.journal_timer import with_timers
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule_slots import (
     Placed,
     ScheduleParams,
-    Slot,
-    fault_interval,
-    track_slots,
-    tracks_of,
     without_actions,
 )
 from telegraft.harness.faults.tier_schedule import place_tier_faults
 from telegraft.harness.randomness import substream
-
-GAP_S = (0.7, 1.8)
-
-FAULT_S = (2.0, 3.5)
-"""Duration range of faults that take nodes out of the quorum. A Telegraft election takes a few tenths of a second,
-longer after a split vote, so two seconds allow a leader change."""
-
-DOUBLE_SHARE = 0.25
-"""The share of randomly filled slots in which a second fault starts."""
-
-TOTAL_KILL_SHARE = 0.75
-"""Without a spare slot, the share of schedules in which the kill of all nodes replaces that of the leader."""
 
 TIER_AIMING_MS = 500
 """How long the plain kill of a tier waits for its sync or rename."""
@@ -64,9 +40,6 @@ CHAIN_SHARE = 0.5
 
 RUN_PER_CHAIN_S = 15.0
 """A run has at most one chain for each full interval of this length, since the schedule stops for a chain."""
-
-LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
-"""Families that must hit the leader once; if there are few slots, the kill takes precedence."""
 
 
 class Schedule(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -82,51 +55,19 @@ class Schedule(msgspec.Struct, frozen=True, omit_defaults=True):
         """How long its outages go on after ``duration_s``."""
         return max([0.0, *(plan.end_ms / 1000 - self.duration_s for plan in self.faults if is_outage(plan))])
 
+    def has_faults_of(self, drawn: Schedule) -> bool:
+        """Return whether a run of ``drawn`` has saved this schedule without a choice that its seed does not repeat."""
+
+        def untimed(schedule: Schedule) -> set[FaultPlan]:
+            return {msgspec.structs.replace(plan, start_ms=0) if plan.is_paced else plan for plan in schedule.faults}
+
+        further = untimed(self) - untimed(drawn)
+        has_all = untimed(self) >= untimed(drawn) and all(plan.is_paced for plan in further)
+        return has_all and not self.retries and (self.seed, self.duration_s) == (drawn.seed, drawn.duration_s)
+
     def encode(self) -> bytes:
         """Return the content of schedule.json."""
         return msgspec.json.format(msgspec.json.encode(self), indent=2) + b"\n"
-
-
-def _total_kill_family(params: ScheduleParams) -> str:
-    return next((name for name in params.faults if params.families[name].requires == "power"), "kill")
-
-
-def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
-    """Fill the timeline of the faults that take nodes out of the quorum."""
-    families = without_actions(params)
-    removing = [family.name for family in families if family.removes_nodes and family.requires != "images"]
-    if not removing:
-        return []
-
-    cuts_follower = params.isolates_follower and "partition" in removing
-    needed_slots = len(removing)
-    if cuts_follower:
-        needed_slots += 1
-    if params.kills_all_nodes and removing == [_total_kill_family(params)]:
-        needed_slots += 1
-    rng = substream(params.seed, "schedule", "nodes")
-    slots = draw_slots(rng, params.duration_s, params.fault_duration_s or params.quorum_fault_s, needed_slots)
-
-    placed = []
-    has_room = len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)
-    if cuts_follower and has_room:
-        # Goes first, while every node has clients: after another fault, some clients are slow to return.
-        placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
-    return placed + fill_slots(rng, slots, removing, params)
-
-
-def _place_cluster_faults(params: ScheduleParams) -> list[Placed]:
-    placed = _place_quorum_faults(params)
-    for track, names in tracks_of(params).items():
-        placed += fill_track(track, names, params)
-    placed.sort(key=lambda fault: (fault.slot.start_s, fault.family))
-    return _with_graceful_stops(aim_at_targets(placed, params) if params.targets else placed)
-
-
-def _with_graceful_stops(placed: list[Placed]) -> list[Placed]:
-    """Make every second rolling restart a graceful one, beginning with the first."""
-    graceful = [fault for fault in placed if fault.family == RollingRestart.name][::2]
-    return [replace(each, draw=replace(each.draw, kind=GRACEFUL)) if each in graceful else each for each in placed]
 
 
 def _shuffled(rng: random.Random, nodes: tuple[int, ...]) -> tuple[int, ...]:
@@ -138,13 +79,26 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
     if {family.requires for family in without_actions(params)} == {"images"}:
-        return Schedule(params.seed, params.duration_s, plan_episodes(params) if params.nodes > 1 else ())
+        return Schedule(
+            params.seed, params.duration_s, _plans(place_episodes(params), params) if params.nodes > 1 else ()
+        )
 
+    placed = place_tier_faults(params) if params.topology.tiers else place_cluster_faults(params)
+    return Schedule(params.seed, params.duration_s, with_actions(_aimed(_plans(placed, params), params), params))
+
+
+def further_faults(params: ScheduleParams) -> Iterator[FaultPlan]:
+    """Yield the random faults that follow the paced ones of a drawn schedule, without end. Their indices repeat."""
+    for number in itertools.count():
+        batch = params.changed(seed=substream(params.seed, "schedule", "further", number).getrandbits(32))
+        yield from _aimed(_plans(place_random_faults(batch), batch), batch)
+
+
+def _plans(placed: Iterable[Placed], params: ScheduleParams) -> tuple[FaultPlan, ...]:
     topology = params.topology
-    placed = place_tier_faults(params) if topology.tiers else _place_cluster_faults(params)
     order_rng = substream(params.seed, "schedule", "order")
     strength_offset = substream(params.seed, "schedule", "strength").getrandbits(16)
-    faults = tuple(
+    return tuple(
         FaultPlan(
             index=index,
             start_ms=round(fault.slot.start_s * 1000),
@@ -154,13 +108,19 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
             seed=params.seed,
             strength_offset=strength_offset,
             awaits_workers=bool(topology.tiers),
+            begins=fault.begins,
+            missed_updates=fault.missed_updates,
             **asdict(fault.draw),
         )
         for index, fault in enumerate(placed)
     )
-    faults = tuple(_with_crashes(plan, params) for plan in faults)
+
+
+def _aimed(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[FaultPlan, ...]:
+    """Return the plans with the crash points and the chains of their kills."""
+    faults = tuple(_with_crashes(plan, params) for plan in plans)
     faults = with_timers(faults, [plan for plan in faults if plan.crashes and _cuts_power(plan, params)])
-    return Schedule(params.seed, params.duration_s, with_actions(_with_chains(faults, params), params))
+    return _with_chains(faults, params)
 
 
 def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[FaultPlan, ...]:
@@ -168,7 +128,7 @@ def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[
     if not params.chains_faults:
         return plans
     rng = substream(params.seed, "schedule", "chains")
-    kills = [plan for plan in plans if plan.family == "kill" and plan.count == 1]
+    kills = [plan for plan in plans if plan.family == "kill" and plan.count == 1 and plan.begins != "on-return"]
     chosen = [plan for plan in kills if not _overlaps(plan, plans, params) and rng.random() < CHAIN_SHARE]
     rng.shuffle(chosen)
     del chosen[int(params.duration_s // RUN_PER_CHAIN_S) :]
@@ -178,11 +138,19 @@ def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[
     may_spare_leader = any(plan.aim == "leader" and plan.count == 1 for plan in rest)
 
     chained = {}
+    added = []
     for plan in chosen:
         chain = draw_chain(rng, params.faults, is_aimed=bool(plan.crashes))
         aim = rng.choice((plan.aim, "follower")) if may_spare_leader else plan.aim
-        chained[plan.index] = msgspec.structs.replace(plan, aim=aim, chain=chain, crashes=plan.crashes[:1])
-    return tuple(chained.get(plan.index, plan) for plan in plans)
+        with_chain = msgspec.structs.replace(plan, aim=aim, chain=chain, crashes=plan.crashes[:1])
+        if plan is kills[0] and plan.is_paced and aim != plan.aim:  # the kill of the leader stays first
+            last_ms = max(other.start_ms for other in plans if other.is_paced)
+            added.append(
+                msgspec.structs.replace(with_chain, index=len(plans), start_ms=last_ms + 1, begins="when-serving")
+            )
+        else:
+            chained[plan.index] = with_chain
+    return tuple(sorted((*(chained.get(plan.index, plan) for plan in plans), *added), key=lambda plan: plan.start_ms))
 
 
 def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParams) -> bool:
@@ -209,115 +177,6 @@ def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:
     crashes = draw_crashes(rng, cuts_power=cuts_power)
     if params.topology.tiers and not cuts_power:  # rare calls and further crashes test only the database itself
         crashes = (msgspec.structs.replace(crashes[0], wait_ms=TIER_AIMING_MS),)
+    if plan.begins == "on-return":  # the node would have caught up before a rare call
+        crashes = (msgspec.structs.replace(crashes[0], group=None), *crashes[1:])
     return msgspec.structs.replace(plan, crashes=crashes)
-
-
-def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float], wanted: int) -> list[Slot]:
-    """Return random, non-overlapping time slots for faults: at least ``wanted`` if they fit, and never none."""
-    begin_s, end_s = fault_interval(duration_s)
-    slots: list[Slot] = []
-    at_s = begin_s
-    while True:
-        length_s = rng.uniform(*fault_s)
-        if at_s + length_s > end_s:
-            break
-        slots.append(Slot(at_s, length_s))
-        at_s += length_s + rng.uniform(*GAP_S)
-    room_s = end_s - begin_s
-    fitting = min(wanted, int((room_s + GAP_S[0]) // (fault_s[0] + GAP_S[0])))
-    if fitting > max(len(slots), 1):
-        return packed_slots(rng, Slot(begin_s, room_s), fault_s, fitting)
-    return slots or [Slot(begin_s, max(room_s * 0.8, fault_s[0] if fault_s[0] <= room_s else 0.0))]
-
-
-def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
-    """Return exactly ``count`` random time slots for faults in the interval ``room``, shortened as needed to fit."""
-    ranges = ([fault_s, GAP_S] * count)[:-1]
-    extras_s = [rng.uniform(0, high - low) for low, high in ranges]
-    scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
-    lengths_s = [low + extra_s * scale for (low, _), extra_s in zip(ranges, extras_s, strict=True)]
-    starts_s = itertools.accumulate(lengths_s, initial=room.start_s)
-    return list(map(Slot, starts_s, lengths_s))[::2]
-
-
-def _leader_families(rng: random.Random, count: int, removing: list[str], params: ScheduleParams) -> list[str]:
-    """Return up to ``count`` families that must hit the leader.
-
-    With an isolated follower and too few slots, a partition is preferred to a pause: an isolated leader still responds.
-    """
-    ranked = [name for name in LEADER_FAMILIES if name in removing]
-    shuffled = ranked[1:]
-    if "kill" in ranked:
-        rng.shuffle(shuffled)
-
-    if params.isolates_follower and count < len(ranked):
-        return ranked[:count]
-    return (ranked[:1] + shuffled)[:count]
-
-
-def _draw_nested(rng: random.Random, outer: Placed, removing: list[str], params: ScheduleParams) -> list[Placed]:
-    """Return a second fault that runs within ``outer``, or none."""
-    families = params.families
-    # A nested fault is shorter than its slot, and so might be shorter than --fault-duration allows.
-    if params.fault_duration_s or families[outer.family].exclusive:
-        return []
-    others = [name for name in removing if name != outer.family and not families[name].exclusive]
-    if isinstance(families[outer.family], Kill):  # a second kill would restart the victims of the first
-        others = [name for name in others if not isinstance(families[name], Kill)]
-    if not others or rng.random() >= DOUBLE_SHARE:
-        return []
-
-    name = rng.choice(others)
-    delay_s = outer.slot.duration_s * rng.uniform(0.2, 0.5)
-    duration_s = (outer.slot.duration_s - delay_s) * rng.uniform(0.4, 1.0)
-    return [Placed(Slot(outer.slot.start_s + delay_s, duration_s), name, families[name].draw(rng, params.nodes))]
-
-
-def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], params: ScheduleParams) -> list[Placed]:
-    """Assign a fault to each slot: first faults on the leader, then one of each other type, then random faults."""
-    families = params.families
-    nodes = params.nodes
-    on_leader = _leader_families(rng, len(slots), removing, params)
-    leader_slots = rng.sample(range(len(slots)), len(on_leader))
-    fixed = {number: (name, families[name].on_leader()) for number, name in zip(leader_slots, on_leader, strict=True)}
-    spare = [number for number in range(len(slots)) if number not in fixed]
-    named = dict(zip(spare, (name for name in removing if name not in LEADER_FAMILIES), strict=False))
-
-    killing = _total_kill_family(params)
-    if params.kills_all_nodes and killing in removing:
-        total_kill = killing, Draw("all", "leader", nodes)
-        if len(spare) > len(named):
-            fixed[spare[-1]] = total_kill
-        elif killing != "kill":
-            fixed |= {number: total_kill for number, name in named.items() if name == killing}
-        elif removing == ["kill"] or (len(on_leader) > 1 and rng.random() < TOTAL_KILL_SHARE):
-            fixed[leader_slots[0]] = total_kill
-
-    placed: list[Placed] = []
-    for number, slot in enumerate(slots):
-        if number in fixed:
-            placed.append(Placed(slot, *fixed[number]))
-            continue
-        name = named[number] if number in named else rng.choice(removing)
-        fault = Placed(slot, name, families[name].draw(rng, nodes))
-        placed.append(fault)
-        placed += _draw_nested(rng, fault, removing, params)
-    return placed
-
-
-def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[Placed]:
-    """Return one fault for each time window of the timeline ``track``. The fault types in ``names`` take turns."""
-    rng = substream(params.seed, "schedule", track.name)
-    rng.shuffle(names)
-    slots = track_slots(rng, track, len(names), params)
-    turns = zip(slots, itertools.cycle(names), strict=False)
-    return [Placed(slot, name, params.families[name].draw(rng, params.nodes)) for slot, name in turns]
-
-
-def aim_at_targets(placed: list[Placed], params: ScheduleParams) -> list[Placed]:
-    """Return the faults with the victims of ``--targets``. Each family goes through the targets in a random order."""
-    rng = substream(params.seed, "schedule", "targets")
-    families = params.families
-    turns = {name: itertools.cycle(rng.sample(params.targets, len(params.targets))) for name in params.faults}
-    draws = (families[p.family].aimed(p.draw.kind, next(turns[p.family]), params.nodes) for p in placed)
-    return [replace(p, draw=replace(draw, reset=p.draw.reset)) for p, draw in zip(placed, draws, strict=True)]

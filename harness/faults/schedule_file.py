@@ -11,6 +11,7 @@ import msgspec
 from linearizability.formats.jsonl import check_depth
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.faults.cluster_schedule import GAP_S
 from telegraft.harness.faults.families.action import AT_ONCE, DownAction
 from telegraft.harness.faults.families.client_link import ENDINGS, ClientLink
 from telegraft.harness.faults.families.crash_images import NOT_SCHEDULED
@@ -18,7 +19,6 @@ from telegraft.harness.faults.families.kill import Kill
 from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from telegraft.harness.faults.outage import is_outage
-from telegraft.harness.faults.schedule import GAP_S
 from telegraft.harness.faults.schedule_slots import LEAD_IN_S, ScheduleParams, fault_length_s
 from telegraft.harness.randomness import substream
 
@@ -185,6 +185,8 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
     family = _family(plan.family, params.families)
     if not family.has_kind(plan.kind):
         raise ValueError(f"invalid kind {plan.kind!r} of {plan.family}; expected one of {', '.join(family.variants)}")
+    if plan.is_paced and (not family.removes_nodes or family.is_action or params.topology.tiers):
+        raise ValueError("only the faults on the quorum of a cluster can begin at an event; remove `begins`")
     if plan.crashes and not isinstance(family, Kill):
         raise ValueError(f"{plan.family} cannot be aimed at a sync or a rename; remove `crashes`")
     if plan.crashes and plan.crashes[-1].keeps_power:
@@ -198,7 +200,7 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
     _check_victims(plan, family, params.topology.nodes_of(plan.tier))
     if plan.start_ms < 0 or plan.duration_ms <= 0:
         raise ValueError("its start must not be negative, and its duration must be positive")
-    if plan.end_ms > (MAX_TIME_S if is_outage(plan) else params.duration_s) * 1000:
+    if plan.end_ms > (MAX_TIME_S if is_outage(plan) or plan.is_paced else params.duration_s) * 1000:
         raise ValueError(f"it ends after the run of {params.duration_s:g} s; pass --duration {plan.end_ms // 1000 + 2}")
 
 

@@ -3,10 +3,10 @@
 import random
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol, Self
 
 from telegraft.harness.cluster.topology import Topology
-from telegraft.harness.faults.family import Draw, Family, FaultPlan, Track
+from telegraft.harness.faults.family import Beginning, Draw, Family, FaultPlan, Track
 
 LEAD_IN_S = 2.0
 """Fault-free time at the start, as a baseline; at most a tenth of the run."""
@@ -57,6 +57,14 @@ class ScheduleParams(Protocol):
     @property
     def has_jobs(self) -> bool: ...
 
+    @property
+    def paces_faults(self) -> bool: ...
+
+    @property
+    def planned_operations(self) -> float: ...
+
+    def changed(self, **changes: Any) -> Self: ...
+
 
 @dataclass(frozen=True)
 class Slot:
@@ -72,6 +80,8 @@ class Placed:
     family: str
     draw: Draw
     order: tuple[int, ...] = ()  # of the nodes as victims, unless it is random
+    begins: Beginning = "on-time"
+    missed_updates: int = 0
 
 
 def fault_length_s(family: Family, params: ScheduleParams) -> tuple[float, float]:

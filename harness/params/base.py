@@ -22,13 +22,13 @@ from linearizability.models.transactions.levels import LEVELS, SEQUENTIAL, allow
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.faults.chain import STEP
+from telegraft.harness.faults.cluster_schedule import FAULT_S
 from telegraft.harness.faults.families.action import CallAction, family_of
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family, FaultPlan, target_names
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.faults.schedule import FAULT_S
 from telegraft.harness.faults.schedule_slots import fault_room_s
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.params.shape import Shape, ShapeRanges, format_parts
@@ -363,6 +363,11 @@ class Params(BaseModel):
     def aims_kills(self) -> bool:
         """Whether kills are aimed at syncs and renames even in a run without power loss."""
         return self.subject.has_targeted_faults
+
+    @property
+    def paces_faults(self) -> bool:
+        """Whether the drawn faults on the quorum begin and end at events. Tiers and crash images have other waits."""
+        return self.subject.has_targeted_faults and not self.subject.tiers and not self.image_faults
 
     @property
     def chains_faults(self) -> bool:

@@ -13,9 +13,11 @@ from telegraft.harness.checks.run_view import EarlyEnd
 from telegraft.harness.cluster.node import CRASH_POLL_S
 from telegraft.harness.faults import outage
 from telegraft.harness.faults.action_schedule import USUAL_STOP_S
-from telegraft.harness.faults.families.action import is_alone
+from telegraft.harness.faults.families.action import REPEATED, is_alone
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
+from telegraft.harness.faults.repeated_calls import is_repetition
+from telegraft.harness.faults.schedule import Schedule, draw_schedule, further_faults
 from telegraft.harness.params.base import Params
 from telegraft.harness.run.display import FAULT_COLOR, HEALED_COLOR
 from telegraft.harness.run.state import RunState
@@ -33,10 +35,12 @@ EXTENSION_S = 120.0
 """The most of its unused waiting time that a short run spends on reaching enough operations."""
 
 
-def schedule_scale(params: Params, time_scale: float) -> float:
-    """On a busy machine, faults must still outlast an election. A schedule for tiers waits for its nodes anyway."""
+def schedule_scale(params: Params, schedule: Schedule, time_scale: float) -> float:
+    """On a busy machine, timed faults must still outlast an election. Paced ones and tiers wait for their nodes."""
     subject = params.subject
-    return 1.0 if subject.tiers and not subject.has_leader else time_scale
+    is_drawn_for_system = params.paces_faults and params.schedule is None and schedule == draw_schedule(params)
+    is_paced = is_drawn_for_system or any(plan.is_paced for plan in schedule.faults)
+    return 1.0 if is_paced or (subject.tiers and not subject.has_leader) else time_scale
 
 
 def required_faults(run: RunState, *, had_time: bool) -> tuple[str, ...]:
@@ -55,7 +59,7 @@ class FaultPhase:
         self._clients = clients
         self._checks = checks
         self._is_exact = is_replay or run.params.schedule is not None
-        self._scale = schedule_scale(run.params, run.time_scale)
+        self._scale = schedule_scale(run.params, run.schedule, run.time_scale)
         self._limit: trio.CancelScope | None = None  # while faults may still begin
 
     async def execute(self) -> None:
@@ -123,6 +127,7 @@ class FaultPhase:
             recovery_limit=partial(run.machine.move_on_after, max(waiting_s, WARM_UP_S)),
             retried=() if self._is_exact else required_faults(run, had_time=True),
             recovered_operations=params.needed(RECOVERED_OPERATIONS),
+            further=None if self._is_exact else further_faults(params),
         )
         run.nemesis = run.progress.view.nemesis = nemesis
         with run.machine.move_on_after(params.duration_s * run.time_scale + waiting_s + nemesis.longest_stops_s):
@@ -158,7 +163,10 @@ class FaultPhase:
 
     def _announce(self, plan: FaultPlan, description: str, has_started: bool) -> None:
         self._clients.fault_changed(plan, description, has_started=has_started)
-        if has_started:
+        if plan.kind == REPEATED:
+            if has_started and not is_repetition(plan):
+                self._run.progress.note(f"{description}, and then again and again", FAULT_COLOR)
+        elif has_started:
             self._run.progress.note(description, FAULT_COLOR)
         else:
             self._run.progress.note(f"healed: {description}", HEALED_COLOR)

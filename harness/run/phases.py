@@ -92,7 +92,7 @@ class Run:
 
         machine = LoadMonitor(lambda: [os.getpid()])
         time_scale = min(machine.slowdown, MAX_TIME_SCALE)
-        scale = schedule_scale(params, time_scale)
+        scale = schedule_scale(params, schedule, time_scale)
         planned_s = None if params.planned_s is None else (params.planned_s + schedule.overrun_s) * scale
         system_class: type[SystemUnderTest[Any, Any]] = resolve_name(KINDS[params.kind].system)
         self.system = system_class(params, schedule, folder, time_scale)
@@ -182,7 +182,7 @@ class Run:
         params = self.state.params
         progress = self.state.progress
         time_scale = self.state.time_scale
-        if schedule_scale(params, time_scale) >= BUSY_SLOWDOWN:
+        if schedule_scale(params, self.state.schedule, time_scale) >= BUSY_SLOWDOWN:
             progress.note(f"the machine is busy: the run and its faults take {time_scale:.1f} times as long")
 
         progress.enter("starting the nodes")

@@ -165,7 +165,7 @@ def mark_latest(folder: RunFolder, *, everywhere: bool = True) -> None:
 def replay_command(folder: RunFolder, params: Params, schedule: Schedule) -> str:
     """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
     is_more_lenient = params.first_start == "kept"  # than a new run with its seed
-    if params.schedule is None and schedule == draw_schedule(params) and not is_more_lenient:
+    if params.schedule is None and schedule.has_faults_of(draw_schedule(params)) and not is_more_lenient:
         return params.replay_command(folder.root)
     path = portable(folder.path, params.workdir)
     return shlex.join(["telegraft", "harness", "replay", path, "--out", portable(folder.root, params.workdir)])

@@ -10,11 +10,11 @@ import pydantic
 from linearizability.history import CheckError
 from linearizability.models import stable_name
 from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.faults.cluster_schedule import FAULT_S
 from telegraft.harness.faults.families.adapter_fault import NAME, AdapterFault, check_declaration
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.faults.schedule import FAULT_S
 from telegraft.harness.params.base import (
     ALL_FAULTS,
     DEFAULT_FAULTS,

@@ -9,15 +9,17 @@ One doubt often causes others, so ``reason`` names only the first; ``doubts`` in
 """
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
 
 from linearizability.report.headline import during
+from telegraft.harness.faults.cluster_schedule import LEADER_FAMILIES
 from telegraft.harness.faults.family import group_sizes
 from telegraft.harness.faults.outage import is_outage
-from telegraft.harness.faults.schedule import LEADER_FAMILIES, draw_schedule
+from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.message import as_message
 from telegraft.harness.params.base import Params
 from telegraft.harness.verdict import doubts
@@ -76,7 +78,9 @@ def sanity_rows(params: Params, findings: Findings) -> list[SanityRow]:
     if params.schedule:
         # A run that ended early has not chosen the victims of its outages, and there may be none.
         certain = [plan for plan in params.schedule if not is_outage(plan) or plan.callers != "all"]
-        rows.append(SanityRow("scheduled faults that started", len(certain), sum(findings.faults.values())))
+        planned = Counter(plan.family for plan in params.schedule)  # one plan of an action may stand for many calls
+        started = sum(min(count, planned[name]) for name, count in findings.faults.items())
+        rows.append(SanityRow("scheduled faults that started", len(certain), started))
     only_restarts = bool(params.image_faults)  # their kills make a member catch up, whichever node leads
     if params.expects_leader_changes and not only_restarts and _deposes_leader(params):
         rows.append(SanityRow("leader changes", 1, findings.leader_changes, findings.leader_problem or TryAgain()))

@@ -337,7 +337,7 @@ class CampaignRun:
             return needed_s <= left_s
 
         if campaign.survey:
-            return campaign.survey.choose(seed, self.clock(), self.pace.cores, fits)
+            return campaign.survey.choose(seed, self.clock(), self.pace.cores, fits, left_s)
         params = campaign.params_of(seed)
         is_first = seed == campaign.seeds[0]
         return params if is_first or self.pace.longest_s(RunPlan(params, self.folder.path)) <= left_s else None
@@ -375,6 +375,10 @@ class CampaignRun:
         summary.faults_not_tried = [name for name in not_tried if name not in summary.faults_by_kind]
         for name in OUTCOMES:
             summary.fault_outcomes[name] += result.fault_totals[name]
+        for name in plan.params.image_faults if survey else ():  # the table counts their places instead
+            summary.faults -= result.faults.get(name, 0)
+            for fault_outcome, count in result.fault_outcomes.get(name, {}).items():
+                summary.fault_outcomes[fault_outcome] -= count
         left_out = [name for hint in result.coded_hints if isinstance(hint, FaultsLeftOut) for name in hint.faults]
         if plan.params.faults == self._first_faults:  # other families leave out other things
             self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
@@ -480,7 +484,7 @@ class CampaignRun:
         plan = replace(plan, params=plan.params.changed(fail_fast=False))
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
         plan = replace(plan, longest_faults_s=math.inf)
-        if plan.params.topology.tiers:  # only the saved schedule has the links that the run chose
+        if plan.params.topology.tiers or plan.params.paces_faults:  # it has the links and the times that the run chose
             saved = load_schedule(outcome.folder, plan.params)
             plan = replace(plan, params=plan.params.with_schedule(saved.faults))
 

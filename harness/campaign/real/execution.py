@@ -16,6 +16,7 @@ from telegraft.harness.campaign.console import (
     usable_cores,
 )
 from telegraft.harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
+from telegraft.harness.campaign.real.capacity import Capacity
 from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from telegraft.harness.campaign.real.report import detail_lines, write_report
@@ -50,7 +51,8 @@ def execute_campaign(
 ) -> int:
     """Run a campaign, print the verdict, and return the exit code. Raises ``BadParameter``."""
     params = campaign.params_of(campaign.seeds[0])
-    pace = Pace(jobs or usable_cores(), adapts=jobs is None and scheduler is None, is_mixed=bool(campaign.survey))
+    capacity = Capacity(usable_cores()) if jobs is None and scheduler is None else None
+    pace = Pace(jobs or usable_cores(), capacity=capacity, is_mixed=bool(campaign.survey))
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")

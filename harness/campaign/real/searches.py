@@ -48,10 +48,19 @@ class Search:
     is_default: bool = False
     obstacle: str = ""  # why it cannot be run
     first_duration_s: float = math.inf  # the most that its first run gets
+    has_given_duration: bool = False
 
     @property
     def has_images(self) -> bool:
         return bool(self.params.image_faults)
+
+    @property
+    def has_long_runs(self) -> bool:
+        """Whether most of its runs keep their cluster for dozens of faults."""
+        params = self.params
+        families = (params.families[name] for name in params.faults)
+        is_on_quorum = any(family.removes_nodes and not family.is_action for family in families)
+        return is_on_quorum and params.paces_faults and not self.has_given_duration
 
     def obstacle_of(self, row: str) -> str:
         """Return why a row cannot be tried, or "". The default search keeps such families, as a single run does."""
@@ -85,20 +94,21 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
         return _split(params, [name for name in families if name not in params.faults], share, changes)
 
     optional = [
-        *search(2, PowerCut.name, lose_unsynced=False, file_system=file_system),
-        *map(_with_kills, search(1, *own)),
-        *search(1, RollingRestart.name, SlowLink.name, PartialPartition.name, duration_s=brief_s),
+        *search(4, PowerCut.name, lose_unsynced=False, file_system=file_system),
+        *map(_with_kills, search(2, *own)),
+        *search(2, RollingRestart.name, SlowLink.name, PartialPartition.name, duration_s=brief_s),
         *search(0.5, ClockStep.name),
         *search(0.5, DiskSlow.name, DiskHung.name, DiskFull.name, duration_s=brief_s),
     ]
     found = [
-        Search(_without_idle_options(params), params.faults, share=4, is_default=True),
+        Search(_without_idle_options(params), params.faults, share=12, is_default=True),
         *(replace(each, first_duration_s=brief_s) for each in optional),
         *search(3, CrashImages.name, lose_unsynced=False, **images),
         *search(0.5, StartErrors.name, **images),
     ]
     for each in search(1, CrashImages.name, lose_unsynced=True, file_system=file_system, **images):
         found.append(replace(each, rows=(IMAGES_WITH_POWER_LOSS,)))
+    found = [replace(each, has_given_duration="--duration" in given) for each in found]
     return [
         each if each.obstacle or each.is_default else replace(each, obstacle=_refusal(each.params)) for each in found
     ]

@@ -1,11 +1,12 @@
 """Draws the shape of a seed's workload.
 
-No seed has fewer clients or a lower rate than a single run, so none lacks pinned clients or has too few operations.
+No seed has fewer clients than a single run, so none lacks pinned clients. Only a light load has a lower rate.
 Each part has a generator of its own, so fixing one does not change the others.
 """
 
 from collections.abc import Collection
 from pathlib import Path
+from typing import Literal
 
 from telegraft.harness.params.base import DEFAULT_RATE, Params
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
@@ -18,6 +19,12 @@ DEFAULT_LOAD = (DEFAULT_CLIENTS, DEFAULT_RATE)
 LOADS = (DEFAULT_LOAD, DEFAULT_LOAD, (12, 25.0), (16, 25.0), (24, 25.0), (8, 50.0), (8, 100.0), (16, 50.0))
 """Clients, and the rate of each. Most loads are light, which lets several runs share a machine. With pinned
 writers and final reads, 24 clients of nine nodes stay below 100 connections, which is a common limit."""
+
+LIGHT_RATE = 8.0
+"""For runs whose time goes to faults. Several of them share a core."""
+
+type Load = Literal["plain", "light", "drawn"]
+"""``plain`` is light too where faults are paced, and has no drawn shape."""
 
 FAULT_FREE_LOADS = ((8, 200.0), (16, 100.0), (16, 200.0), (24, 50.0), (24, 100.0))
 """Without faults, only operations that overlap can reveal a bug."""
@@ -40,16 +47,19 @@ MAX_DATA_BYTES = 192 * 2**20
 
 
 def campaign_params(
-    params: Params, schedule: Path | None, seed: int, *, draws_shape: bool, given: Collection[str]
+    params: Params, schedule: Path | None, seed: int, load: Load, *, has_fixed_shape: bool, given: Collection[str]
 ) -> Params:
     """Return the parameters of a campaign's seed. ``given`` names the fields of ``params`` that must not be drawn."""
+    draws_shape = not has_fixed_shape and load != "plain"
     params = params_of_seed(params, schedule, seed, draws_all=draws_shape).changed(in_campaign=True)
-    return with_drawn_shape(params, given) if draws_shape else params
+    if load != "drawn" and params.paces_faults and not has_fixed_shape and "rate_per_client" not in given:
+        params = params.changed(rate_per_client=LIGHT_RATE)
+    return with_drawn_shape(params, given, draws_load=load == "drawn") if draws_shape else params
 
 
-def with_drawn_shape(params: Params, given: Collection[str] = ()) -> Params:
+def with_drawn_shape(params: Params, given: Collection[str] = (), *, draws_load: bool = True) -> Params:
     """Draw the load and the shape from the seed, except for the fields ``given`` and the parts that are set."""
-    load = _draw_load(params)
+    load = _draw_load(params) if draws_load else {}
     parts = {
         name: substream(params.seed, "shape", name).choice(values) for name, values in shape_ranges(params).items()
     }

@@ -21,6 +21,7 @@ from telegraft.harness.campaign.processes import Runner
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.suspects import MAX_SUSPECTS
 from telegraft.harness.campaign.shrink import BaseShrinker
+from telegraft.harness.faults.families.action import REPEATED
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.schedule_slots import LEAD_IN_S
@@ -59,6 +60,10 @@ def size(plan: RunPlan) -> tuple[int, float]:
     return len(faults_of(plan)), plan.params.duration_s
 
 
+def is_small(plan: RunPlan) -> bool:
+    return sum(fault.kind != REPEATED for fault in faults_of(plan)) <= MAX_SUSPECTS
+
+
 def moved_earlier(faults: Iterable[FaultPlan]) -> Iterator[FaultPlan]:
     """Shorten each fault-free interval to at most ``LEAD_IN_S``."""
     cut_ms = end_ms = 0
@@ -81,7 +86,7 @@ def candidates(plan: RunPlan, schedules: Iterable[Iterable[FaultPlan]]) -> Itera
     plans = [with_faults(plan, faults) for faults in schedules]
     yield from plans
     for attempt in range(1, SMALL_ATTEMPTS):
-        yield from (replace(each, attempt=attempt) for each in plans if 0 < len(faults_of(each)) <= MAX_SUSPECTS)
+        yield from (replace(each, attempt=attempt) for each in plans if faults_of(each) and is_small(each))
 
 
 class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
@@ -120,7 +125,7 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     def attempts(self, candidate: RunPlan, count: int) -> list[RunPlan]:
         faults, present = ({fault.index for fault in faults_of(plan)} for plan in (candidate, self.plan))
         is_simpler = len(faults) < len(present) or (faults == present and size(candidate) < size(self.plan))
-        if not is_simpler or len(faults) > max(len(faults_of(self.best.plan)), MAX_SUSPECTS):
+        if not is_simpler or (len(faults) > len(faults_of(self.best.plan)) and not is_small(candidate)):
             return []
         return [replace(candidate, attempt=candidate.attempt + SMALL_ATTEMPTS * more) for more in range(count)]
 

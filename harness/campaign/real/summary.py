@@ -102,8 +102,6 @@ class Summary(BaseSummary, kw_only=True):
 
     @property
     def faults_tested(self) -> int:
-        if self.families:
-            return sum(row.tried for row in self.families if row.unit == "fault")
         return self.fault_outcomes.get("tested", self.faults)
 
     def remedy(self) -> str:

@@ -1,7 +1,9 @@
 """Divides the time of ``--minutes`` among the searches of ``searches.py``, and adds up their results by family.
 
 Searches with an untested family come first, and among them crash images last. Such a run has a plain workload, and
-only the untested families. After that, the search that is furthest behind its share is next.
+only the untested families. After that, the search that is furthest behind its share is next. Most runs with faults on
+the quorum then have a light load and are long, so that the start and the final checks are paid once for many faults.
+They grow with the campaign, since only a run's end gives its verdict.
 A search of crash images keeps a core busy for minutes, whereas other runs mostly wait. So such searches get at most
 half of the cores.
 """
@@ -19,8 +21,10 @@ from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.campaign.real.family_table import FamilyResult, Outcome
 from telegraft.harness.campaign.real.incomplete_runs import NO_EFFECT, TIME_ENDED, why_incomplete
 from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome
-from telegraft.harness.campaign.real.searches import IMAGES_WITH_POWER_LOSS, Search
+from telegraft.harness.campaign.real.searches import IMAGES_WITH_POWER_LOSS, LEAST_BRIEF_S, Search
+from telegraft.harness.campaign.real.shapes import MAX_OPERATIONS, Load
 from telegraft.harness.params.base import Params
+from telegraft.harness.randomness import substream
 from telegraft.harness.verdict.doubts import ActionNeverSucceeded, FaultsMissed
 from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.result import Result
@@ -31,6 +35,18 @@ FIRST_RUN_DURATIONS = 1.5
 
 EARLY_TURNS = 3
 """The number of runs for which a search with an untested family has priority."""
+
+LONGEST_RUN_S = 120.0
+
+HEAVY_SHARE = 1 / 3
+"""The share of the later runs that keep their duration, and draw their load."""
+
+LEFT_SHARE = 0.7
+"""The most of the remaining time that a long run plans to use."""
+
+LEFT_PER_IMAGE_RUN = 8
+"""A first search of crash images gets at most this fraction of the remaining time as its duration, so that its workload
+leaves time for the images."""
 
 MARGIN = 1.5
 """A run that was cut short would have taken longer."""
@@ -49,7 +65,7 @@ class _Turn:
 
 
 class Survey:
-    """``params_of(params, seed, is_plain)`` draws a run, and ``command(params)`` gives the campaign with such runs.
+    """``params_of(params, seed, load)`` draws a run, and ``command(params)`` gives the campaign with such runs.
 
     ``command(None)`` repeats the survey.
     """
@@ -57,7 +73,7 @@ class Survey:
     def __init__(
         self,
         searches: Sequence[Search],
-        params_of: Callable[[Params, int, bool], Params],
+        params_of: Callable[[Params, int, Load], Params],
         command: Callable[[Params | None], str],
     ) -> None:
         self._params_of = params_of
@@ -78,24 +94,39 @@ class Survey:
 
     # --- the next run ---
 
-    def choose(self, seed: int, now_s: float, cores: int, fits: Callable[[Params, float], bool]) -> Params | None:
+    def choose(
+        self, seed: int, now_s: float, cores: int, fits: Callable[[Params, float], bool], left_s: float = math.inf
+    ) -> Params | None:
         """Return the next run that ``fits``, which is also given the time of the search's longest run so far."""
         for search in self._candidates(now_s, cores):
             is_retry = self._turns_of(search) and self._is_waiting(search)
             part = search.only(self._untested(search)) if is_retry else search
-            params = self._draw(part, seed, is_plain=bool(is_retry or not self._turns_of(search)))
+            if is_retry or not self._turns_of(search):
+                params = self._draw_plain(part, seed, left_s)
+            else:
+                elapsed_s = now_s - min(turn.began_s for turn in self._turns.values())
+                params = self._draw_later(part, seed, min(elapsed_s, LEFT_SHARE * left_s))
             if not self._turns or fits(params, self._longest_s.get(search, 0.0)):
                 self._turns[seed] = _Turn(search, part, now_s)
                 self._running.add(seed)
                 return params
         return None
 
-    def _draw(self, search: Search, seed: int, *, is_plain: bool) -> Params:
-        if not is_plain:
-            return self._params_of(search.params, seed, False)
-        # A heavy load would keep other searches waiting, and large values slow down every start of a crash image.
-        duration_s = min(search.params.duration_s, search.first_duration_s)
-        return self._params_of(search.params.changed(duration_s=duration_s), seed, True)
+    def _draw_plain(self, search: Search, seed: int, left_s: float) -> Params:
+        """A heavy load would keep other searches waiting, and large values slow down every start of a crash image."""
+        params = search.params
+        duration_s = min(params.duration_s, search.first_duration_s)
+        if search.has_images and params.nodes > 1 and self._untested(search) and not search.has_given_duration:
+            duration_s = math.ceil(min(duration_s, max(left_s / LEFT_PER_IMAGE_RUN, LEAST_BRIEF_S)))
+        return self._params_of(params.changed(duration_s=duration_s), seed, "plain")
+
+    def _draw_later(self, search: Search, seed: int, longest_s: float) -> Params:
+        params = search.params
+        if not search.has_long_runs or substream(seed, "survey", "load").random() < HEAVY_SHARE:
+            return self._params_of(params, seed, "drawn")
+        checkable_s = params.duration_s * MAX_OPERATIONS / params.planned_operations  # the user may have set the load
+        duration_s = max(params.duration_s, math.floor(min(longest_s, checkable_s, LONGEST_RUN_S)))
+        return self._params_of(params.changed(duration_s=duration_s), seed, "light")
 
     def longest_images_s(self, left_s: float, cores: int) -> float:
         """Return the time for the crash images that have just been chosen. Other families may wait for their core."""
@@ -158,15 +189,16 @@ class Survey:
         had_no_room = search is not turn.search and excuse == NO_EFFECT and _has_tested_all_injected(result)
         if search.is_default and excuse != TIME_ENDED and not had_no_room:  # every system must be able to take these
             excuse = ""
+        counted = self._count_faults(search, result)
         if excuse in ("", TIME_ENDED, NO_EFFECT):
-            self._count(search, result)
+            self._count_images(search, result)
 
         if result.verdict == "invalid":
             self.blame(seed, result)
         elif result.verdict == "unknown" and not excuse:
             self._mark(_in_doubt(search, result), "unknown")
         if result.verdict != "invalid":  # which leaves those in doubt as they are
-            self._mark([name for name in search.rows if self._rows[name].tried], "valid")
+            self._mark([name for name in (*search.rows, *counted) if self._rows[name].tried], "valid")
         if result.verdict != "invalid" and excuse in ("", NO_EFFECT):
             self._completed.update(name for name in search.rows if search.has_images or _tested(result, name))
         if result.verdict == "valid" and TimeEnded() not in result.coded_hints:
@@ -187,11 +219,16 @@ class Survey:
             place = self._searches.index(turn.search)
             self._searches[place : place + 1] = filter(None, [turn.search.without(untried)])
 
-    def _count(self, search: Search, result: Result) -> None:
-        if not search.has_images:
-            for name in search.rows:
-                self._rows[name].tried += _tested(result, name)
-        elif images := result.crash_images:
+    def _count_faults(self, search: Search, result: Result) -> list[str]:
+        """Count every tested fault, as the totals do, even the kills of crash images. Return their families."""
+        tested = [name for name in result.fault_outcomes if _tested(result, name)]
+        counted = [name for name in tested if name not in search.params.image_faults]
+        for name in counted:
+            self._rows.setdefault(name, FamilyResult(name)).tried += _tested(result, name)
+        return counted
+
+    def _count_images(self, search: Search, result: Result) -> None:
+        if search.has_images and (images := result.crash_images):
             row = self._rows[search.rows[0]]
             errors = images.start_errors
             row.unit = "call" if errors else "place"

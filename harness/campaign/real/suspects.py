@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.checks.history.lost_writes import likeliest_kill_s
 from telegraft.harness.faults.chain import STEP
+from telegraft.harness.faults.families.action import REPEATED
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Params
@@ -51,7 +52,7 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
             elif process == NEMESIS and value.get("phase") == "start":
                 if fault := next((fault for fault in planned if fault.family == event["f"]), None):
                     planned.remove(fault)
-                    if fault.aim == "anyone" and leader in fault.order:
+                    if fault.aim == "anyone" and leader in fault.order and fault.kind != REPEATED:
                         fault = replace(fault, aim="leader" if leader in value["nodes"] else "follower")
                     timeline.faults.append(fault)
                     timeline.descriptions.append(value["description"])
@@ -82,7 +83,8 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
 def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]]:
     """Yield groups of consecutive faults that may have caused the violation, the most likely first.
 
-    Faults on the quorum or between tiers are more likely than the others, which run alongside them.
+    Faults on the quorum or between tiers are more likely than the others, which run alongside them. Repeated calls go
+    on all the time, so they join each group.
     """
     total = len(timeline.faults)
     first = min(timeline.started_before, default=total)
@@ -94,8 +96,9 @@ def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]
         anchors.insert(0, (timeline.started_at_loss, 0))
 
     removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes or fault.callers]
+    calls = [fault for fault in timeline.faults if fault.kind == REPEATED]
     for size in range(1, MAX_SUSPECTS + 1):
         for started, more in anchors:
             end = sum(fault in removing for fault in timeline.faults[:started]) + more
-            yield removing[: max(end, 1)][-size:]
+            yield [*calls, *removing[: max(end, 1)][-size:]]
         yield timeline.faults[: anchors[0][0]][-size:]

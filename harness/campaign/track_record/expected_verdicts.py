@@ -26,7 +26,7 @@ from linearizability.verdict import ExitCode
 from telegraft.harness.campaign.track_record.bug_catalog import load_catalog
 from telegraft.harness.campaign.track_record.harness_process import NO_VERDICT, run_harness
 from telegraft.harness.campaign.track_record.measure import SEQUENTIAL, TrackRecord
-from telegraft.harness.faults.schedule import GAP_S
+from telegraft.harness.faults.cluster_schedule import GAP_S
 from telegraft.harness.faults.schedule_slots import LEAD_IN_S, LEAD_OUT_S
 from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.systems import registry

@@ -59,6 +59,7 @@ class DigestCommand(ServiceCheck):
         self._agreed_ns = 0
         self._differed_ns = 0
         self._latest: dict[int, bytes] = {}  # the hash of each member's last output
+        self._has_stayed_different = False  # in the last comparison, for all of the patience
         self._unfinished_s = 0.0  # the time of a comparison that was interrupted while the members differed
 
     async def compare(self, members: Collection[int], *, quiet_s: float, patience_s: float) -> Comparison:
@@ -80,15 +81,19 @@ class DigestCommand(ServiceCheck):
             self._latest[node] = call.stdout.hash.digest()
 
     async def _compare_at_rest(self, members: Collection[int]) -> Comparison:
+        """A difference that has outlasted the patience once only needs to be confirmed."""
         patience_s = self.system.patience_s
+        quiet_s = min(CATCH_UP_S, patience_s) if self._has_stayed_different else patience_s
         began_s = trio.current_time()
         self._latest.clear()
         try:
-            return await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
+            comparison = await self.compare(members, quiet_s=quiet_s, patience_s=patience_s)
         except trio.Cancelled:
             if self.run.is_interrupted and len(set(self._latest.values())) > 1:
                 self._unfinished_s = trio.current_time() - began_s
             raise
+        self._has_stayed_different = comparison.end is End.DIFFERENT
+        return comparison
 
     def _is_new(self, call: DigestCall) -> bool:
         """Return whether it has given another digest than that before the workload."""

@@ -15,6 +15,7 @@ from telegraft.harness.checks.run_view import EarlyEnd
 from telegraft.harness.checks.setup.control import EVIDENCE, MAX_CALLS_PER_S
 from telegraft.harness.checks.system_check import SystemCheck, SystemView, check_options
 from telegraft.harness.faults.family import Target
+from telegraft.harness.faults.repeated_calls import is_repetition
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts, hints, warnings
@@ -96,5 +97,5 @@ class FailFast(SystemCheck):
             yield doubts.ViolationNotConfirmed(detail=self._violation.summary)
         if self.params.fail_fast and has_failed:
             planned = len(self.run.schedule.faults)
-            started = len(self.run.nemesis.started) if self.run.nemesis else 0
+            started = sum(not is_repetition(plan) for plan in self.run.nemesis.started) if self.run.nemesis else 0
             yield hints.FaultsEndedEarly(planned=planned, left_out=max(planned - started, 0))

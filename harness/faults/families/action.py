@@ -29,18 +29,24 @@ from telegraft.harness.faults.family import (
     Track,
     format_nodes,
     lacking_data,
+    victims,
     within_minority,
 )
 
 CALLS = Track("actions", window_s=4.0, fault_s=(0.1, 0.1))
-"""Each action has such a timeline of its own. A call lasts as long as its command."""
+"""Calls run beside all other faults, and last as long as their commands."""
 
 ALONE = "alone"
+IN_TURN = "in-turn"
 AT_ONCE = "at-once"
-"""The values of ``FaultPlan.kind`` with ``while_down``. The second waits for nothing, so a peer may lag."""
+"""The values of ``FaultPlan.kind`` with ``while_down``. The second runs alone too, and chooses a member that has had
+the action least often, and the leader last. The third waits for nothing, so a peer may lag."""
 
 UNDISTURBED = "undisturbed"
 """The ``FaultPlan.kind`` of a call during which no other fault starts."""
+
+REPEATED = "repeated"
+"""The ``FaultPlan.kind`` of calls that go on until the faults end."""
 
 AFTER_KILL_S = 5.0
 """How long a call may outlast its member. After a power loss, nothing tells it that its connection is gone."""
@@ -79,7 +85,7 @@ class Action(NodeFamily):
 
 class CallAction(Action):
     track = CALLS
-    variants = ("one", UNDISTURBED)
+    variants = ("one", UNDISTURBED, REPEATED)
 
     def longest_start_s(self, plan: FaultPlan) -> float:
         return CALLS.window_s if plan.kind == UNDISTURBED else 0.0  # the nemesis allows for an action's patience
@@ -136,7 +142,7 @@ async def _cancel_after_kill(node: Any, starts: int, call: trio.CancelScope) -> 
 class DownAction(Action):
     kills = True
     exclusive = True
-    variants = (ALONE, AT_ONCE)
+    variants = (ALONE, IN_TURN, AT_ONCE)
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
         """Prefer a member with damaged files, and keep those that may lack data a minority.
@@ -144,15 +150,23 @@ class DownAction(Action):
         Only an action that has succeeded, and has never removed a file, goes to any member.
         """
         damaged = tuple(number for number in plan.order if target.cluster.nodes[number].may_exit)
-        planned = damaged[:1] or super().choose(plan, target)
+        planned = damaged[:1] or (self._next_in_turn(plan, target) if plan.kind == IN_TURN else victims(plan, target))
         log = target.actions
         if log.successes[self.name] and all(removal.action != self.name for removal in log.removals):
             return planned
         # Fewer than three members have no minority, but one of two can still keep its files.
         return within_minority(planned, plan, target) or (*lacking_data(plan, target), *planned)[:1]
 
+    def _next_in_turn(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        leader = target.leader()
+        if plan.aim == "leader":
+            return victims(plan, target)
+        members = [number for number in plan.order if plan.aim != "follower" or number != leader] or plan.order
+        return (min(members, key=lambda number: (target.actions.stops[self.name, number], number == leader)),)
+
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
         [member] = hit
+        target.actions.stops[self.name, member] += 1
         # The end of the faults must not leave a member half replaced. Each step has a time limit of its own.
         with trio.CancelScope(shield=True):
             removed = await self._execute(plan, member, target)

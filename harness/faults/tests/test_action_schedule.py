@@ -1,12 +1,11 @@
 """Drawn and written schedules give each action its turns, and leave the other faults as they are."""
 
 import json
-from collections import Counter
 
 import pytest
 
-from telegraft.harness.faults.action_schedule import CLOSING, LEADS_MS
-from telegraft.harness.faults.families.action import ALONE, AT_ONCE
+from telegraft.harness.faults.action_schedule import CLOSING
+from telegraft.harness.faults.families.action import ALONE, AT_ONCE, IN_TURN, REPEATED
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import draw_schedule
@@ -47,30 +46,25 @@ def test_each_action_gets_a_turn_and_displaces_nothing(changes, tmp_path):
         others = tuple(plan for plan in schedule.faults if plan.family not in CALLS + STOPS and plan.kind != CLOSING)
         assert others == draw_schedule(system(seed=seed, **changes)).faults
         assert {plan.family for plan in schedule.faults} >= {*CALLS, *STOPS}
-        assert {plan.kind for plan in schedule.faults if plan.family in STOPS} == {ALONE}
+        assert {plan.kind for plan in schedule.faults if plan.family in STOPS} == {IN_TURN}
         assert sorted(schedule.faults, key=is_outage) == list(schedule.faults)
 
         (tmp_path / "schedule.json").write_bytes(schedule.encode())
         assert read_schedule(tmp_path / "schedule.json", params) == schedule.faults
 
 
-def test_calls_are_frequent_and_reach_every_member():
-    faults = drawn()
-    for name in CALLS:
-        members = Counter(plan.order[0] for plan in faults if plan.family == name)
-        assert (len(members), members.total() >= 6) == (3, True)
+def test_each_call_has_one_plan_that_begins_before_the_faults():
+    assert [(plan.family, plan.kind) for plan in drawn()[: len(CALLS)]] == [(name, REPEATED) for name in CALLS]
+    assert sum(plan.family in CALLS for plan in drawn()) == len(CALLS)
+
+
+@pytest.mark.parametrize(("duration_s", "stops"), [(10, 1), (30, 3), (120, 6)])
+def test_a_long_run_stops_less_often(duration_s, stops):
+    assert sum(plan.family == "upgrade" for plan in drawn("upgrade", duration_s=duration_s)) == stops
 
 
 def test_an_upgrade_goes_through_the_members():
     assert sorted(plan.order[0] for plan in drawn("upgrade") if plan.family == "upgrade") == [1, 2, 3]
-
-
-def test_each_fault_on_the_quorum_closely_follows_a_call_on_its_victim():
-    faults = drawn()
-    calls = [plan for plan in faults if plan.family in CALLS]
-    for fault in (plan for plan in faults if plan.family in ("kill", "pause", "partition")):
-        before = [call for call in calls if fault.start_ms - call.start_ms in LEADS_MS]
-        assert (fault.aim, fault.order) in [(call.aim, call.order) for call in before]
 
 
 @pytest.mark.parametrize(
@@ -119,17 +113,6 @@ def test_a_written_action_addresses_one_top_level_node(keys, tmp_path):
 def test_mistakes_in_an_adapters_action_are_explained(fault, message):
     with pytest.raises(ValueError, match=message):
         with_actions(declared=[fault])
-
-
-@pytest.mark.parametrize("seed", range(5))
-def test_each_action_is_also_called_while_no_fault_is_on_the_quorum(seed):
-    faults = drawn(seed=seed)
-    first_ms = min(plan.start_ms for plan in faults if plan.family not in CALLS)
-    first_stop_ms = min(plan.start_ms for plan in faults if plan.family in STOPS)
-    for name in CALLS:
-        times_ms = [plan.start_ms for plan in faults if plan.family == name]
-        assert first_ms - times_ms[0] > max(LEADS_MS)
-        assert any(0 < at_ms - first_stop_ms < 100 for at_ms in times_ms)
 
 
 def test_a_written_call_may_be_undisturbed(tmp_path):

@@ -15,7 +15,7 @@ from telegraft.harness.checks.nodes.failed_restarts import Restarts, with_stop
 from telegraft.harness.checks.run_view import Course
 from telegraft.harness.faults.action_log import ActionLog, Removal
 from telegraft.harness.faults.action_schedule import CLOSING
-from telegraft.harness.faults.families.action import ALONE, AT_ONCE, UNDISTURBED
+from telegraft.harness.faults.families.action import ALONE, AT_ONCE, IN_TURN, REPEATED, UNDISTURBED
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import Nemesis
@@ -142,6 +142,20 @@ async def test_the_stop_waits_for_a_call_that_is_running(world, autojump_clock):
     nemesis = await world.run(plan("compact", "one", index=1, start_ms=500), plan("upgrade", ALONE))
     call, stop = nemesis.started.values()
     assert call.healed_at < stop.exposed_from
+
+
+async def test_no_repeated_call_begins_during_a_stop(world, autojump_clock):
+    nemesis = await world.run(plan("compact", REPEATED, index=1, start_ms=0), plan("upgrade", ALONE))
+    [stop] = [entry for entry in nemesis.started.values() if entry.kills]
+    calls = [entry for entry in nemesis.started.values() if entry is not stop]
+    assert {call.healed_at < stop.exposed_from for call in calls} == {True, False}
+    assert all(call.healed_at < stop.exposed_from or call.exposed_from > stop.healed_at for call in calls)
+
+
+async def test_an_upgrade_takes_the_followers_before_the_leader(world, autojump_clock):
+    turn = {"aim": "anyone", "order": (2, 3, 1)}
+    await world.run(*(plan("upgrade", IN_TURN, index=index, start_ms=500 * index, **turn) for index in range(4)))
+    assert world.events[1::2] == [f"upgrade without [{member}]" for member in (3, 1, 2, 3)]
 
 
 async def test_two_members_never_lose_their_data_together(world, autojump_clock):

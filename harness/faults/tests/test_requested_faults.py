@@ -15,9 +15,10 @@ from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.cluster_schedule import GAP_S
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.faults.schedule import GAP_S, Schedule, draw_schedule
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_slots import fault_interval
 from telegraft.harness.faults.tests.support import params as system_params
 from telegraft.harness.faults.tests.support import plan, target

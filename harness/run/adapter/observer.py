@@ -27,7 +27,6 @@ class SystemObserver(StatusObserver):
         self._cluster = cluster
         self._system = system
         self._has_leader = params.has_leader
-        self._time_scale = time_scale
         self._timeout_s = params.operation_timeout_s * time_scale
         words = words_of(system)
         self._timed_out = f"{words.of('leader')} timed out; {words.longer('operation_timeout_s')}"
@@ -57,4 +56,4 @@ class SystemObserver(StatusObserver):
             is_back = is_node and self._is_leader_down and self.views[found].responsive
             if is_back or (is_node and found != self.leader()):
                 self.record_leader(found, max(self.leaders, default=0) + 1)
-            await trio.sleep(LEADER_POLL_S * self._time_scale)
+            await trio.sleep(LEADER_POLL_S)

@@ -6,13 +6,11 @@ from pathlib import Path
 import pytest
 
 from telegraft.harness.campaign.real.campaign import FRESH_RUNS, RUNS_KEPT, WRAP_UP_S
-from telegraft.harness.campaign.real.pace import MAX_JOBS, Pace
-from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.processes import RunPlan
 from telegraft.harness.campaign.real.report import detail_lines, write_report
 from telegraft.harness.campaign.real.shrink import faults_of
 from telegraft.harness.campaign.real.tests import fake_system
 from telegraft.harness.campaign.real.tests.fake_system import STRETCH, FakeSystem, params_of
-from telegraft.harness.saved_runs.tests.saved_results import saved_result
 
 SEED = range(1, 2)
 FAULTS = faults_of(RunPlan(params_of(1), Path()))
@@ -170,7 +168,8 @@ def test_a_run_without_a_verdict_is_neither_valid_nor_invalid(tmp_path, result):
 def test_a_search_starts_only_runs_that_end_in_time_and_keeps_few_folders(tmp_path):
     system = FakeSystem(lambda plan, rng: "valid")
     summary = system.campaign(tmp_path, range(1, 1000), budget_s=1000)
-    assert (summary.verdict, summary.seeds, summary.replay) == ("valid", 24, "run 1..24")
+    assert (summary.verdict, summary.seeds, summary.replay) == ("valid", 25, "run 1..25")
+    assert system.now_s <= 1000
     assert len(list(Path(summary.run_dir, "run").iterdir())) == RUNS_KEPT
 
 
@@ -192,16 +191,6 @@ def test_the_report_shows_the_counterexample_as_text(tmp_path):
     assert f"<li>6.0 s to {STRETCH * end_s:.1f} s (planned: 2.0 s to {end_s:.1f} s): " in page
     assert Path(summary.run_dir, "counterexample").resolve() == Path(summary.counterexample.folder)
     assert len(list(Path(summary.run_dir, "shrink", "run").iterdir())) == 1
-
-
-@pytest.mark.parametrize(("cpu_s", "adapts", "jobs"), [(9, True, 5), (60, True, 2), (1, True, MAX_JOBS), (1, False, 2)])
-def test_light_runs_share_a_core_unless_the_jobs_were_given(cpu_s, adapts, jobs):
-    pace = Pace(2, adapts=adapts)
-    assert pace.jobs() == 2
-    pace.add(
-        RunPlan(params_of(1), Path()), RunOutcome(Path(), saved_result(verdict="valid"), elapsed_s=100, cpu_s=cpu_s)
-    )
-    assert pace.jobs() == jobs
 
 
 def test_a_valid_campaign_names_the_faults_that_it_did_not_try(tmp_path):

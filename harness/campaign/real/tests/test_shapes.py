@@ -213,12 +213,9 @@ def test_a_subclass_with_its_own_ask_gets_no_padding():
     assert type("Extended", (padded,), {"ask": print}).max_value_bytes == 0
 
 
-def test_heavy_seeds_after_a_light_one_get_fewer_jobs_and_more_time(tmp_path):
+def test_heavy_seeds_after_a_light_one_get_more_time(tmp_path):
     light = RunPlan(ChatParams(seed=1), tmp_path)
     heavy = RunPlan(ChatParams(seed=2, rate_per_client=200, shape=Shape(key_updates=2)), tmp_path)
-    pace = Pace(2, adapts=True)
+    pace = Pace(2)
     pace.add(light, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=30 + OVERHEAD_S, cpu_s=4))
-    assert pace.jobs() == 8
-    list(pace.watch([heavy, heavy]))
-    assert pace.jobs() == 2
     assert pace.longest_s(heavy) > pace.longest_s(light)

@@ -1,6 +1,7 @@
 """``--minutes`` without ``--faults``: its searches, their order, and the table, on a fake runner."""
 
 import shlex
+from collections import Counter
 
 import pytest
 
@@ -108,7 +109,7 @@ def test_every_family_that_a_correct_system_survives_is_tried_briefly_before_cra
         "crash-images",
         "crash-images",
     ]
-    assert [plan.params.duration_s for plan in system.plans if plan.params.faults == ("power-loss",)][:2] == [8, 30]
+    assert [plan.params.duration_s for plan in system.plans if plan.params.faults == ("power-loss",)][:2] == [8, 120]
     assert [plan.params.file_system for plan in system.plans if plan.params.loses_power][:2] == ["ext4", "ext4"]
     assert "graceful" in [fault.kind for fault in draw_schedule(system.plans[2].params).faults]
     assert system.searches.count(DEFAULTS) > system.searches.count("power-loss") > system.searches.count("clock-step")
@@ -146,12 +147,40 @@ def test_crash_images_get_half_of_the_cores_and_leave_the_pace_of_other_runs_alo
     [images] = [params for params in running if params.image_faults]
     assert not images.shape.parts
 
-    pace = Pace(2, adapts=True, is_mixed=True)
+    pace = Pace(2, is_mixed=True)
     plain, heavy = pace.watch(RunPlan(params, tmp_path) for params in (running[0], images))
-    pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38, cpu_s=10))
-    expected_s, jobs = pace.longest_s(plain), pace.jobs()
-    pace.add(heavy, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=400, cpu_s=400))
-    assert (jobs, pace.jobs(), pace.longest_s(plain)) == (3, 4, expected_s)
+    pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38))
+    expected_s = pace.longest_s(plain)
+    pace.add(heavy, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=400))
+    assert pace.longest_s(plain) == expected_s
+
+
+def later_runs(campaign_of, *options, left_s=600):
+    survey = campaign_of("--system", STORE, "--minutes", "10", *options).survey
+    runs = [survey.choose(seed, 20 * seed, 2, lambda *_: True, left_s) for seed in range(40)]
+    return [params for params in runs[6:] if "kill" in params.faults]
+
+
+def test_most_later_runs_are_long_and_light_and_some_are_heavy(campaign_of):
+    loads = Counter((params.duration_s, params.rate_per_client >= 25) for params in later_runs(campaign_of))
+    assert loads.keys() == {(120, False), (30, True)}
+    assert loads[120, False] > loads[30, True]
+    assert max(params.duration_s for params in later_runs(campaign_of, left_s=100)) == 70
+
+
+def test_later_runs_keep_a_given_duration_and_rate(campaign_of):
+    assert {params.duration_s for params in later_runs(campaign_of, "--duration", "20")} == {20}
+    given = later_runs(campaign_of, "--rate", "200")
+    assert {params.rate_per_client for params in given} == {200}
+    assert max(params.duration_s for params in given) == 62
+
+
+def test_the_table_the_totals_and_the_headline_count_the_same_faults(survey):
+    summary = survey(Families())
+    tried = sum(row.tried for row in summary.families if row.unit == "fault")
+    assert summary.has_crash_images
+    assert summary.faults == summary.fault_outcomes["tested"] == tried
+    assert f"under {tried:,} faults, and" in summary.headline()[0]
 
 
 def test_a_stretched_run_must_make_way_only_while_another_search_waits(survey):
@@ -173,7 +202,7 @@ def test_a_family_without_time_makes_the_campaign_unknown_until_it_gets_the_advi
 
 
 def test_a_campaign_is_valid_without_crash_images_of_a_power_loss(survey):
-    summary = survey(Families(), minutes=4)
+    summary = survey(Families(), minutes=3.5)
     assert table(summary)["crash-images with power-loss"] == "not tried: too little time was left"
     assert summary.verdict == "valid"
 
@@ -284,17 +313,6 @@ def test_very_short_faults_leave_room_for_each_family(survey):
     assert rows["rolling-restart"] == rows["disk-slow"] == rows["disk-hung"] == "valid"
 
 
-def test_canceled_crash_images_keep_no_core_from_shrinking(campaign_of, tmp_path):
-    survey = campaign_of("--system", STORE, "--minutes", "10").survey
-    plain, *_, images = (RunPlan(survey.choose(seed, 0, 2, lambda *_: True), tmp_path) for seed in range(6))
-    assert images.params.image_faults
-    pace = Pace(2, adapts=True, is_mixed=True)
-    list(pace.watch([plain, images]))
-    pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38, cpu_s=10))
-    list(pace.watch([plain]))
-    assert pace.jobs() == 4
-
-
 def test_a_family_that_cannot_work_is_tried_once(survey):
     system = Families({"power-loss": unknown(UNSUPPORTED, **NOTHING)})
     summary = survey(system, minutes=12)
@@ -353,7 +371,7 @@ def test_the_command_of_each_search_gives_its_runs(campaign_of, options):
         second = campaign_of(*shlex.split(first.survey.command(params))[3:])
         assert second.survey is None
         assert second.params_of(7).replay_command(params.workdir) == first.survey._params_of(
-            params, 7, False
+            params, 7, "drawn"
         ).replay_command(params.workdir)
 
 

@@ -1,0 +1,57 @@
+"""Decides how many runs the machine carries at a time, from how long its cores are idle."""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+
+lazy import psutil
+
+WINDOW_S = 5.0
+"""The time over which the idle cores are measured. A further run has started its nodes by then."""
+
+ROOM_CORES = 0.4
+"""A light run needs about this much, so it starves none of the others."""
+
+FULL_CORES = 0.04
+"""With less idle time, the next run that ends is not replaced."""
+
+MAX_JOBS = 8
+"""Each job is a cluster with its own memory, so only the number of cores raises the number of jobs above this."""
+
+
+def total_idle_s() -> float:
+    """Return how long the cores on which this process may run have been idle in all."""
+    times = psutil.cpu_times(percpu=True)
+    usable = os.sched_getaffinity(0) if sys.platform == "linux" else range(len(times))
+    return float(sum(core.idle for number, core in enumerate(times) if number in usable))
+
+
+class Capacity:
+    """There is at least one job for each of the ``cores``."""
+
+    def __init__(
+        self, cores: int, idle_s: Callable[[], float] = total_idle_s, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._cores = cores
+        self._idle_s = idle_s
+        self._clock = clock
+        self._jobs = cores
+        self._begin_window()
+
+    def _begin_window(self) -> None:
+        self._began_s = self._clock()
+        self._earlier_idle_s = self._idle_s()
+
+    def jobs(self, running: int) -> int:
+        passed_s = self._clock() - self._began_s
+        if passed_s < WINDOW_S:
+            return self._jobs
+
+        idle_cores = (self._idle_s() - self._earlier_idle_s) / passed_s
+        self._begin_window()
+        if idle_cores >= ROOM_CORES and running >= self._jobs:
+            self._jobs = max(self._cores, min(running + 1, MAX_JOBS))
+        elif idle_cores < FULL_CORES:
+            self._jobs = max(self._cores, min(self._jobs, running - 1))
+        return self._jobs

@@ -1,0 +1,115 @@
+"""Calls the actions that have only ``run`` again and again, beside all other faults.
+
+Each *round* calls two of them on one member, so that they overlap. Before a fault on the quorum, the rounds go to its
+victim, so that it strikes during a call or shortly after one.
+"""
+
+import math
+import random
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from itertools import count
+
+import trio
+from msgspec.structs import replace
+
+from telegraft.harness.faults.family import FaultPlan
+
+CALLS_PER_ROUND = 2
+
+PAUSE_S = (0.4, 1.0)
+"""Between the beginnings of two rounds."""
+
+LEADS_S = (0.0, 0.03, 0.08, 0.2, 0.5)
+"""How long before a fault a round begins."""
+
+POLL_S = 0.05
+
+
+def is_repetition(call: FaultPlan) -> bool:
+    """Return whether the plan has had a call before this one."""
+    return call.index < 0
+
+
+class RepeatedCalls:
+    """Makes the calls of the plans of the kind ``repeated``. ``call`` executes one as a fault of its own."""
+
+    def __init__(self, plans: Sequence[FaultPlan], call: Callable[[FaultPlan], Awaitable[None]]) -> None:
+        self._plans = plans
+        self._call = call
+        self._rng = plans[0].rng() if plans else random.Random(0)
+        self._indices = count(-1, -1)  # unlike those of the schedule
+        self._due: list[FaultPlan] = []
+        self._calls: Counter[str] = Counter()
+        self._running: set[str] = set()
+        self._pauses = 0
+        self._victim: int | None = None
+        self._is_ending = False
+        self._pause = trio.CancelScope()
+
+    async def run(self, reach: Callable[[float], Awaitable[None]]) -> None:
+        """Make calls until ``end``, and at least one of each action. ``reach`` waits for a time of the schedule."""
+
+        async def admit(plan: FaultPlan) -> None:
+            await reach(plan.start_ms / 1000)
+            self._due.append(plan)
+            self._pause.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for plan in self._plans:
+                nursery.start_soon(admit, plan)
+            while not all(self._is_ending and self._calls[plan.family] for plan in self._plans):
+                if not self._pauses:
+                    self._begin_round(nursery)
+                with trio.move_on_after(self._rng.uniform(*PAUSE_S)) as self._pause:
+                    await trio.sleep(math.inf)
+
+    def end(self) -> None:
+        self._is_ending = True
+        self._pause.cancel()
+
+    def _begin_round(self, nursery: trio.Nursery) -> None:
+        idle = list({plan.family: plan for plan in self._due if plan.family not in self._running}.values())
+        self._rng.shuffle(idle)
+        idle.sort(key=lambda plan: self._calls[plan.family])
+        if not idle:
+            return
+
+        members = idle[0].order
+        order = sorted(self._rng.sample(members, len(members)), key=lambda member: member != self._victim)
+        for plan in idle[:CALLS_PER_ROUND]:
+            index = next(self._indices) if self._calls[plan.family] else plan.index
+            aim = "anyone" if self._victim in members else plan.aim
+            self._calls[plan.family] += 1
+            self._running.add(plan.family)
+            nursery.start_soon(self._make, replace(plan, index=index, aim=aim, order=tuple(order)))
+
+    async def _make(self, call: FaultPlan) -> None:
+        try:
+            await self._call(call)
+        finally:
+            self._running.remove(call.family)
+
+    @asynccontextmanager
+    async def aimed_at(self, victim: int) -> AsyncIterator[None]:
+        """Begin a round on this member shortly before the block, and keep to that member during it."""
+        self._victim = victim
+        try:
+            if self._due and not self._is_ending:
+                self._pause.cancel()
+                await trio.sleep(self._rng.choice(LEADS_S))
+            yield
+        finally:
+            self._victim = None
+
+    @asynccontextmanager
+    async def paused(self) -> AsyncIterator[None]:
+        """Let the running calls end, and begin none during the block."""
+        self._pauses += 1
+        try:
+            while self._running:  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
+            yield
+        finally:
+            self._pauses -= 1

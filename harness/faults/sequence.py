@@ -1,0 +1,79 @@
+"""Orders the *paced* faults of a run, which begin at events and not at fixed times (``FaultPlan.begins``).
+
+They come in *groups*: a fault that begins when the cluster serves, and those that are to meet it.
+
+In a drawn schedule, each group moves to the time at which it can begin, and further groups follow while the run has
+time left. The saved schedule has those times. A replay begins no group earlier, and adds none.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from itertools import count
+
+from msgspec.structs import replace
+
+from telegraft.harness.faults.family import FaultPlan
+
+type Group = tuple[FaultPlan, ...]
+
+
+class FaultSequence:
+    """``further`` is None if the plans are to be followed exactly. Its faults are numbered from ``first_index``."""
+
+    def __init__(self, plans: Iterable[FaultPlan], further: Iterable[FaultPlan] | None, first_index: int) -> None:
+        self._waiting = deque(_grouped(plans))
+        self._is_exact = further is None
+        numbered = (replace(plan, index=index) for index, plan in zip(count(first_index), further or ()))
+        self._further = _grouped(numbered)
+        self._begun: list[FaultPlan] = []
+        self._shift_ms = 0  # of the last group that has begun
+
+    @property
+    def has_begun(self) -> bool:
+        return bool(self._begun)
+
+    @property
+    def plans(self) -> list[FaultPlan]:
+        """The faults that have begun, and then the planned ones that have not."""
+        return [*self._begun, *(plan for group in self._waiting for plan in _shifted(group, self._shift_ms))]
+
+    def groups(self, has_room: Callable[[FaultPlan], bool]) -> Iterator[Group]:
+        """Yield the planned groups, and then further ones while the first fault of each has room.
+
+        ``begin`` must be called before the next group is taken.
+        """
+        while self._waiting:
+            yield self._waiting[0]
+        for group in self._further if self._begun else ():
+            if not has_room(group[0]):
+                return
+            yield group
+
+    def earliest_s(self, group: Group) -> float:
+        return group[0].start_ms / 1000 if self._is_exact or not self._begun else 0.0
+
+    def begin(self, group: Group, now_s: float) -> Group:
+        """Return the group with the times at which it begins."""
+        if self._waiting:
+            self._waiting.popleft()
+        if not self._is_exact:
+            after_last_ms = self._begun[-1].start_ms + 1 if self._begun else 0  # the times give the order
+            self._shift_ms = max(round(1000 * now_s), after_last_ms) - group[0].start_ms
+            group = _shifted(group, self._shift_ms)
+        self._begun += group
+        return group
+
+
+def _grouped(plans: Iterable[FaultPlan]) -> Iterator[Group]:
+    group: list[FaultPlan] = []
+    for plan in plans:
+        if group and plan.begins == "when-serving":
+            yield tuple(group)
+            group = []
+        group.append(plan)
+    if group:
+        yield tuple(group)
+
+
+def _shifted(group: Group, shift_ms: int) -> Group:
+    return tuple(replace(plan, start_ms=plan.start_ms + shift_ms) for plan in group)
