@@ -50,9 +50,9 @@ DOUBLE_SHARE = 0.25
 RETURN_SHARE = 0.4
 """The share of the other random paced faults on one node that a second fault follows as soon as that node is back."""
 
-EARLY_END_SHARE = 0.75
-"""The share of the paced faults that may end at their effect. The first of each sort lasts as planned, since some bugs
-need a timeout to expire."""
+EARLY_END_SHARE = 0.85
+"""The share of the paced faults that may end at their effect. Some bugs need a timeout to expire, so a family's first
+fault on the leader lasts as planned, and so does its first on other nodes."""
 
 LAG_SHARE = 0.3
 LAG_S = 15.0
@@ -127,7 +127,7 @@ def _paced(placed: list[Placed], params: ScheduleParams, *, has_first_turns: boo
     sorts = set()
     for fault in placed:
         family = params.families[fault.family]
-        sort = (fault.family, fault.draw.aim, fault.draw.count)
+        sort = (fault.family, fault.draw.aim == "leader" and fault.draw.count == 1)
         is_first = has_first_turns and sort not in sorts
         sorts.add(sort)
 

@@ -2,7 +2,7 @@
 
 A fault on a minority has had its effect once another node leads, and updates have succeeded without the victims. A kill
 of more nodes has it at once. The effect of any other pause or partition lies in the timeouts that expire, so it lasts
-as planned.
+for at least half of its planned time.
 
 A busy machine does not stretch a system's timeouts, so it does not stretch these faults. It only extends the wait for
 the effect.
@@ -16,7 +16,7 @@ from telegraft.harness.faults.activity import wait_until
 from telegraft.harness.faults.family import FaultPlan, Target, group_sizes
 from telegraft.harness.faults.ledger import FaultLedger
 
-FEW_UPDATES = 20
+FEW_UPDATES = 5
 """A victim that has missed these must catch up from the log. For more, the clients send updates without pauses."""
 
 LEAST_S = 0.5
@@ -40,8 +40,8 @@ async def wait_for_effect(
             with target.hurrying():
                 await reach_updates(plan.missed_updates, target, ledger, LONGEST_LAG_S, duration_s)
 
-    may_end_early = plan.missed_updates and (kills or deposes_leader)
-    await trio.sleep_until(began_s + (min(LEAST_S, duration_s) if may_end_early else duration_s))
+    least_s = min(LEAST_S, duration_s) if kills or deposes_leader else duration_s / 2
+    await trio.sleep_until(began_s + (least_s if plan.missed_updates else duration_s))
 
 
 async def reach_updates(updates: int, target: Target, ledger: FaultLedger, limit_s: float, stall_s: float) -> bool:

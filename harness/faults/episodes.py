@@ -14,7 +14,7 @@ import trio
 from msgspec.structs import replace
 
 from telegraft.harness.faults.activity import wait_until
-from telegraft.harness.faults.effects import FEW_UPDATES, reach_updates
+from telegraft.harness.faults.effects import reach_updates
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.ledger import FaultLedger
 
@@ -22,6 +22,8 @@ BRIEF = "brief-episode"
 LONG = "long-episode"
 RESTART = "restart-episode"
 """The values of ``FaultPlan.kind``."""
+
+BRIEF_UPDATES = 20
 
 UPDATES_PER_S = 200
 """The long outage lasts for this many updates per second of ``--duration``. The default thus gives 6,000, and etcd
@@ -70,7 +72,7 @@ class Episodes:
     async def wait_for_updates(self, plan: FaultPlan) -> None:
         """Return once the victim, which has just been killed, has missed enough."""
         if plan.kind == BRIEF:
-            self._has_stalled = not await self._reach(FEW_UPDATES, plan)
+            self._has_stalled = not await self._reach(BRIEF_UPDATES, plan)
         elif plan.kind == LONG:
             with self._target.hurrying():
                 await self._reach(round(UPDATES_PER_S * self._duration_s), plan)

@@ -18,8 +18,8 @@ from telegraft.harness.faults.family import FaultPlan
 
 CALLS_PER_ROUND = 2
 
-PAUSE_S = (0.4, 1.0)
-"""Between the beginnings of two rounds."""
+PAUSES_S = ((0.4, 1.0), (1.5, 3.5), (1.5, 3.5))
+"""Between the beginnings of two rounds. Commands are expensive, so only some runs draw the short range."""
 
 LEADS_S = (0.0, 0.03, 0.08, 0.2, 0.5)
 """How long before a fault a round begins."""
@@ -39,6 +39,7 @@ class RepeatedCalls:
         self._plans = plans
         self._call = call
         self._rng = plans[0].rng() if plans else random.Random(0)
+        self._pause_s = self._rng.choice(PAUSES_S)
         self._indices = count(-1, -1)  # unlike those of the schedule
         self._due: list[FaultPlan] = []
         self._calls: Counter[str] = Counter()
@@ -62,7 +63,9 @@ class RepeatedCalls:
             while not all(self._is_ending and self._calls[plan.family] for plan in self._plans):
                 if not self._pauses:
                     self._begin_round(nursery)
-                with trio.move_on_after(self._rng.uniform(*PAUSE_S)) as self._pause:
+                has_called_all = all(self._calls[plan.family] for plan in self._plans)
+                pause_s = self._rng.uniform(*(self._pause_s if has_called_all else PAUSES_S[0]))
+                with trio.move_on_after(pause_s) as self._pause:
                     await trio.sleep(math.inf)
 
     def end(self) -> None:

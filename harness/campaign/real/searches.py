@@ -15,6 +15,7 @@ from typing import Any
 
 import typer
 
+from telegraft.harness.faults.cluster_schedule import GAP_S
 from telegraft.harness.faults.families.clock_step import ClockStep
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.disk import DiskFull, DiskHung, DiskSlow
@@ -23,6 +24,7 @@ from telegraft.harness.faults.families.partial_partition import PartialPartition
 from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.families.slow_link import SlowLink
 from telegraft.harness.faults.families.start_errors import StartErrors
+from telegraft.harness.faults.schedule_slots import LEAD_IN_S
 from telegraft.harness.params.base import Params
 from telegraft.harness.run.options import LINK_FAULTS, check_faults
 from telegraft.harness.systems.registry import load
@@ -33,6 +35,9 @@ so a campaign can be valid without it."""
 
 BRIEF_FAULTS = 4
 """A brief run has room for about this many of the system's longest faults."""
+
+FIRST_FAULTS = 2
+"""The first run of a search has room for this many of the shortest."""
 
 LEAST_BRIEF_S = 8
 """However short the faults are, each family of a search needs its turn."""
@@ -84,8 +89,11 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     """Return the searches in the order of their first runs. ``given`` has the options that the user has typed."""
     chose_loss = not {"--lose-unsynced", "--unsynced-loss", "--file-system"}.isdisjoint(given)
     file_system = params.file_system if chose_loss else "ext4"
-    brief_s = max(BRIEF_FAULTS * (params.fault_duration_s or params.quorum_fault_s)[1], LEAST_BRIEF_S)
+    shortest_s, longest_s = params.fault_duration_s or params.quorum_fault_s
+    brief_s = max(BRIEF_FAULTS * longest_s, LEAST_BRIEF_S)
     brief_s = params.duration_s if "--duration" in given else min(params.duration_s, round(brief_s))
+    first_s: float = math.ceil(max(FIRST_FAULTS * (shortest_s + GAP_S[0]) + LEAD_IN_S, LEAST_BRIEF_S))
+    first_s = params.duration_s if "--duration" in given else first_s
     # The campaign ends at the first finding, and each further one may cost minutes.
     images = {"fail_fast": params.fail_fast or not keep_going}
     own = [fault.name for fault in params.subject.own_faults]
@@ -102,7 +110,7 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     ]
     found = [
         Search(_without_idle_options(params), params.faults, share=12, is_default=True),
-        *(replace(each, first_duration_s=brief_s) for each in optional),
+        *(replace(each, first_duration_s=first_s) for each in optional),
         *search(3, CrashImages.name, lose_unsynced=False, **images),
         *search(0.5, StartErrors.name, **images),
     ]

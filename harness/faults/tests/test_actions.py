@@ -145,9 +145,9 @@ async def test_the_stop_waits_for_a_call_that_is_running(world, autojump_clock):
 
 
 async def test_no_repeated_call_begins_during_a_stop(world, autojump_clock):
-    nemesis = await world.run(plan("compact", REPEATED, index=1, start_ms=0), plan("upgrade", ALONE))
-    [stop] = [entry for entry in nemesis.started.values() if entry.kills]
-    calls = [entry for entry in nemesis.started.values() if entry is not stop]
+    nemesis = await world.run(plan("compact", REPEATED, index=1, start_ms=0), plan("upgrade", ALONE), kill(2, 1500))
+    [stop] = [entry for entry in nemesis.started.values() if entry.family == "upgrade"]
+    calls = [entry for entry in nemesis.started.values() if entry.family == "compact"]
     assert {call.healed_at < stop.exposed_from for call in calls} == {True, False}
     assert all(call.healed_at < stop.exposed_from or call.exposed_from > stop.healed_at for call in calls)
 

@@ -10,8 +10,7 @@ import pytest
 import trio
 
 from telegraft.harness.faults import episodes
-from telegraft.harness.faults.effects import FEW_UPDATES
-from telegraft.harness.faults.episodes import LONGEST_DURATIONS, UPDATES_PER_S
+from telegraft.harness.faults.episodes import BRIEF_UPDATES, LONGEST_DURATIONS, UPDATES_PER_S
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.schedule_file import read_schedule
@@ -92,7 +91,7 @@ async def run_episodes(*, hurried=50, needs_leader=False, healthy_times=math.inf
 async def test_leader_misses_few_updates_and_then_many_before_all_restart(autojump_clock):
     brief, long, restart = (await run_episodes()).outages
     assert [brief.down, long.down, restart.down] == [{LEADER}, {LEADER}, {1, 2, 3}]
-    assert FEW_UPDATES <= brief.missed < 10 * FEW_UPDATES
+    assert BRIEF_UPDATES <= brief.missed < 10 * BRIEF_UPDATES
     assert 1 <= long.missed / (UPDATES_PER_S * DURATION_S) < 1.1
     assert [brief.was_hurried, long.was_hurried, restart.was_hurried] == [False, True, False]
 

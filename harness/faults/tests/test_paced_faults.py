@@ -144,7 +144,7 @@ async def test_a_fault_on_the_leader_lasts_until_another_has_taken_updates(famil
     world = World(election_s)
     [fault] = await world.run([paced(family)])
     assert (world.leader, fault.missed >= FEW_UPDATES) == (1, True)
-    assert fault.end_s - fault.start_s == pytest.approx(election_s + 0.5, abs=0.3)
+    assert fault.end_s - fault.start_s == pytest.approx(election_s + 0.1, abs=0.2)
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ async def test_a_fault_on_the_leader_lasts_until_another_has_taken_updates(famil
     [
         (paced("kill"), math.inf, 8),
         (paced("kill", missed_updates=0), 1, 8),
-        (paced("pause", aim="follower"), 1, 8),
+        (paced("pause", aim="follower"), 1, 4),
         (paced("kill", aim="follower"), 1, 0.5),
         (paced("kill", count=3), 1, 0.5),
     ],
@@ -245,10 +245,10 @@ async def test_calls_go_on_all_the_time_overlap_and_precede_each_fault_on_its_vi
     calls = [plan(name, REPEATED, index=10 + place, aim="anyone", duration_ms=100) for place, name in enumerate(CALLS)]
     faults = await World().run(Schedule(1, 30, (*calls, *(paced("partition", index) for index in range(1, 6)))))
     made = [fault for fault in faults if fault.plan.family in CALLS]
-    assert min(Counter(call.plan.family for call in made).values()) >= 20
+    assert min(Counter(call.plan.family for call in made).values()) >= 7
     assert {call.nodes for call in made} == {(1,), (2,), (3,)}
-    assert max(later.start_s - call.start_s for call, later in pairwise(made)) <= 1.4
-    assert sum(later.start_s < call.end_s and later.nodes == call.nodes for call, later in pairwise(made)) >= 20
+    assert max(later.start_s - call.start_s for call, later in pairwise(made)) <= 3.5
+    assert sum(later.start_s < call.end_s and later.nodes == call.nodes for call, later in pairwise(made)) >= 10
     for fault in (fault for fault in faults if fault.plan.family == "partition"):
         assert fault.nodes in [call.nodes for call in made if -0.01 <= fault.start_s - call.start_s <= 0.51]
 
