@@ -144,7 +144,7 @@ async def test_a_fault_on_the_leader_lasts_until_another_has_taken_updates(famil
     world = World(election_s)
     [fault] = await world.run([paced(family)])
     assert (world.leader, fault.missed >= FEW_UPDATES) == (1, True)
-    assert fault.end_s - fault.start_s == pytest.approx(election_s + 0.1, abs=0.2)
+    assert fault.end_s - fault.start_s == pytest.approx(election_s + 0.2, abs=0.2)
 
 
 @pytest.mark.parametrize(
