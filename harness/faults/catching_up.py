@@ -23,6 +23,8 @@ FLAWLESS_S = 5.0
 
 class Operations(Protocol):
     replies_by_node: Counter[int]
+    pinned_calls: Counter[int]
+    pinned_replies: Counter[int]
 
     @property
     def operations_succeeded(self) -> int: ...
@@ -38,8 +40,10 @@ async def drain(target: Target) -> None:
 
 async def have_caught_up(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
     """Wait until these members have caught up. Return False if they do not."""
-    if not (await becomes_healthy(target) and await have_served(members, target, operations)):
-        return False
+    return await _have_served(members, target, operations) and await agree_at_rest(target)
+
+
+async def agree_at_rest(target: Target) -> bool:
     with target.resting():
         await drain(target)
         return await target.wait_until_equal()
@@ -53,13 +57,12 @@ async def is_consistent(members: tuple[int, ...], target: Target, operations: Op
         return await target.shows_everything()
 
 
-async def have_served(members: tuple[int, ...], target: Target, operations: Operations, successes: int = 0) -> bool:
-    """Wait until each of these members has served a client, and this many operations have succeeded.
+async def _have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+    """Wait until the cluster is healthy and each of these members has served a client. Return False if it does not."""
+    if not await becomes_healthy(target):
+        return False
 
-    Return False if that takes too long, or if a member has crashed.
-    """
     nodes = target.cluster.nodes
-    enough = operations.operations_succeeded + successes
     before = operations.replies_by_node.copy()
     failures = -1
     failed_s = 0.0
@@ -70,7 +73,7 @@ async def have_served(members: tuple[int, ...], target: Target, operations: Oper
             failures = latest
             failed_s = trio.current_time()
         expected = [number for number in members if not nodes[number].may_exit]  # damage may keep the others down
-        if any(nodes[number].state != "up" for number in expected) or operations.operations_succeeded < enough:
+        if any(nodes[number].state != "up" for number in expected):
             return False
         have_replied = all(operations.replies_by_node[number] > before[number] for number in expected)
         return have_replied or trio.current_time() - failed_s >= FLAWLESS_S

@@ -63,8 +63,11 @@ operations in ``LAG_S``, so that its victim needs a snapshot."""
 
 RESTART_S = 0.5
 
+OVERRUN_RUN_S = 20.0
+"""Without a spare slot, a paced run of this length gets a further one for the kill of all nodes."""
+
 TOTAL_KILL_SHARE = 0.75
-"""Without a spare slot, the share of schedules in which the kill of all nodes replaces that of the leader."""
+"""In a shorter run, the share of schedules in which the kill of all nodes replaces that of the leader."""
 
 LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
@@ -237,7 +240,7 @@ def _draw_return(rng: random.Random, first: Placed, removing: list[str], params:
         first = replace(
             first, missed_updates=min(round(LAG_S * params.planned_operations / params.duration_s), MAX_LAG)
         )
-    slot = Slot(first.slot.start_s + first.slot.duration_s, GAP_S[0])
+    slot = Slot(first.slot.start_s + first.slot.duration_s, first.slot.duration_s)
     return [first, Placed(slot, name, draw, begins="on-return", missed_updates=FEW_UPDATES)]
 
 
@@ -265,6 +268,10 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], param
             fixed[spare[len(named)]] = total_kill
         elif killing != "kill":
             fixed |= {number: total_kill for number, name in named.items() if name == killing}
+        elif params.paces_faults and params.duration_s >= OVERRUN_RUN_S:
+            last = slots[-1]
+            slots = [*slots, Slot(last.start_s + last.duration_s + GAP_S[0], last.duration_s)]
+            fixed[len(slots) - 1] = total_kill
         elif removing == ["kill"] or (len(on_leader) > 1 and rng.random() < TOTAL_KILL_SHARE):
             fixed[leader_slots[0]] = total_kill
 

@@ -13,8 +13,8 @@ import trio
 from msgspec.structs import replace
 
 from telegraft.harness.faults.activity import wait_until
-from telegraft.harness.faults.catching_up import Operations, have_caught_up, have_served
-from telegraft.harness.faults.episodes import GAP_S
+from telegraft.harness.faults.catching_up import Operations, agree_at_rest
+from telegraft.harness.faults.episodes import GAP_S, becomes_healthy
 from telegraft.harness.faults.family import Family, FaultPlan, Target
 from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.faults.repeated_calls import RepeatedCalls
@@ -61,6 +61,7 @@ class PacedFaults:
         self._operations = operations
         self._families = families
         self._successes = successes
+        self._earlier_calls = operations.pinned_calls.copy()  # those of the set-up
         self._compared_s = 0.0  # when the members had last caught up, on the clock of the schedule
 
     async def run(self, sequence: FaultSequence, end_s: float) -> None:
@@ -75,8 +76,8 @@ class PacedFaults:
             await self._clock.reach(sequence.earliest_s(group))
             async with self._nemesis.alone:
                 await self._compare_if_due(first)
-                await self._run_group(sequence.begin(group, self._clock.now_s))
-                await self._require_service(first.order)
+                await self._run_group(sequence.begin(group, self._clock.now_s), sequence)
+                await self._require_service()
 
     @property
     def _has_member_failed(self) -> bool:
@@ -84,36 +85,47 @@ class PacedFaults:
         nodes = self._target.cluster.nodes.values()
         return bool(self._nemesis.problems) or any(node.crashed and not node.may_exit for node in nodes)
 
-    async def _run_group(self, group: Group) -> None:
+    async def _run_group(self, group: Group, sequence: FaultSequence) -> None:
         first, *others = group
         async with trio.open_nursery() as nursery:
             for plan in others:
                 if plan.begins == "during-previous":
-                    nursery.start_soon(self._meet, first, plan)
+                    nursery.start_soon(self._meet, first, plan, sequence)
             victims = await self._nemesis.inject(first)
 
         for plan in others:
             if plan.begins == "on-return":
                 await trio.sleep(plan.rng().choice(RETURNS_S))
-                victims = await self._nemesis.inject(_after(plan, victims))
+                victims = await self._nemesis.inject(_after(sequence.move(plan, self._clock.now_s), victims))
 
-    async def _meet(self, first: FaultPlan, second: FaultPlan) -> None:
+    async def _meet(self, first: FaultPlan, second: FaultPlan, sequence: FaultSequence) -> None:
         target = self._target
         await wait_until(lambda: first in self._nemesis.started, target, math.inf)
         leader = target.leader()
+        began_s = trio.current_time()
         with trio.move_on_after(min(second.start_ms - first.start_ms, first.duration_ms) / 1000):
             await wait_until(lambda: target.leader() != leader, target, math.inf)
-        await self._nemesis.inject(second)
+        await self._nemesis.inject(sequence.move(second, first.start_ms / 1000 + trio.current_time() - began_s))
 
-    async def _require_service(self, nodes: tuple[int, ...]) -> None:
-        members = tuple(node for node in nodes if self._operations.replies_by_node[node])
-        if not members or self._has_member_failed:
-            return
+    async def _require_service(self) -> None:
+        """Only a member with clients of its own can show that it serves."""
+        operations = self._operations
+        nodes = self._target.cluster.nodes
+        before = operations.pinned_replies.copy()
+        members = [node for node in operations.pinned_calls - self._earlier_calls if before[node]]
+        enough = operations.operations_succeeded + self._successes if operations.operations_succeeded else 0
+
+        def is_serving() -> bool:
+            expected = (node for node in members if not nodes[node].may_exit)  # damage may keep the others down
+            have_replied = all(operations.pinned_replies[node] > before[node] for node in expected)
+            return have_replied and operations.operations_succeeded >= enough
+
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._rest_if_slow)
-            is_serving = await have_served(members, self._target, self._operations, self._successes)
+            limit_s = self._target.patience_s + SLOW_RECOVERY_S
+            await wait_until(lambda: is_serving() or self._has_member_failed, self._target, limit_s)
             nursery.cancel_scope.cancel()
-        if not is_serving and not self._has_member_failed:
+        if not is_serving() and not self._has_member_failed:
             await self._nemesis.end_early("a member did not serve again after a fault had healed")
 
     async def _rest_if_slow(self) -> None:
@@ -128,7 +140,7 @@ class PacedFaults:
             return
         with self._clock.held():
             async with self._nemesis.calls.paused():
-                if not await have_caught_up(plan.order, self._target, self._operations):
+                if not (await becomes_healthy(self._target) and await agree_at_rest(self._target)):
                     await self._nemesis.end_early("the members did not catch up before a restart")
         self._compared_s = self._clock.now_s
         await trio.sleep(GAP_S)  # for updates that the kill can put at stake

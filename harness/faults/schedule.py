@@ -155,7 +155,8 @@ def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[
 
 def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParams) -> bool:
     """Return whether another of these faults takes nodes out of the quorum while this one lasts."""
-    others = (other for other in plans if other is not plan and params.families[other.family].removes_nodes)
+    on_quorum = (other for other in plans if other is not plan and params.families[other.family].removes_nodes)
+    others = (other for other in on_quorum if other.begins != "on-return")  # which never overlap another
     return any(other.start_ms < plan.end_ms and plan.start_ms < other.end_ms for other in others)
 
 

@@ -12,7 +12,7 @@ from linearizability.formats.jsonl import check_depth
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.faults.cluster_schedule import GAP_S
-from telegraft.harness.faults.families.action import AT_ONCE, DownAction
+from telegraft.harness.faults.families.action import AT_ONCE, REPEATED, DownAction
 from telegraft.harness.faults.families.client_link import ENDINGS, ClientLink
 from telegraft.harness.faults.families.crash_images import NOT_SCHEDULED
 from telegraft.harness.faults.families.kill import Kill
@@ -119,6 +119,8 @@ def _check_entry(entry: Entry, family: Family, params: ScheduleParams) -> None:
         raise ValueError("it has both `target` and `nodes`; keep one")
     if (entry.target or entry.nodes) and family.requires == "load":
         raise ValueError(f"{family.name} affects all top-level nodes; remove `{'target' if entry.target else 'nodes'}`")
+    if entry.nodes and entry.kind == REPEATED:
+        raise ValueError("repeated calls go to changing members; remove `nodes`")
     if entry.kind and not family.variants:
         raise ValueError(f"{family.name} has no kinds; remove `kind`")
 
@@ -154,6 +156,8 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
     kind = entry.kind or family.default_kind
     if nodes:
         draw = Draw(kind, "anyone", len(nodes))
+    elif kind == REPEATED and not entry.target:
+        draw = Draw(kind, "anyone", 1)
     elif entry.target in params.topology.members:
         draw = replace(family.aimed(kind, "all", len(members)), aim="anyone")
     else:

@@ -26,7 +26,6 @@ class FaultSequence:
         numbered = (replace(plan, index=index) for index, plan in zip(count(first_index), further or ()))
         self._further = _grouped(numbered)
         self._begun: list[FaultPlan] = []
-        self._shift_ms = 0  # of the last group that has begun
 
     @property
     def has_begun(self) -> bool:
@@ -35,7 +34,10 @@ class FaultSequence:
     @property
     def plans(self) -> list[FaultPlan]:
         """The faults that have begun, and then the planned ones that have not."""
-        return [*self._begun, *(plan for group in self._waiting for plan in _shifted(group, self._shift_ms))]
+        waiting = tuple(plan for group in self._waiting for plan in group)
+        if waiting and self._begun and not self._is_exact:
+            waiting = _shifted(waiting, self._begun[-1].end_ms - waiting[0].start_ms)
+        return [*self._begun, *waiting]
 
     def groups(self, has_room: Callable[[FaultPlan], bool]) -> Iterator[Group]:
         """Yield the planned groups, and then further ones while the first fault of each has room.
@@ -58,10 +60,17 @@ class FaultSequence:
             self._waiting.popleft()
         if not self._is_exact:
             after_last_ms = self._begun[-1].start_ms + 1 if self._begun else 0  # the times give the order
-            self._shift_ms = max(round(1000 * now_s), after_last_ms) - group[0].start_ms
-            group = _shifted(group, self._shift_ms)
+            group = _shifted(group, max(round(1000 * now_s), after_last_ms) - group[0].start_ms)
         self._begun += group
         return group
+
+    def move(self, plan: FaultPlan, start_s: float) -> FaultPlan:
+        """Return a later fault of the current group with the time at which it begins."""
+        if self._is_exact:
+            return plan
+        place = self._begun.index(plan)
+        self._begun[place] = replace(plan, start_ms=max(round(1000 * start_s), self._begun[place - 1].start_ms + 1))
+        return self._begun[place]
 
 
 def _grouped(plans: Iterable[FaultPlan]) -> Iterator[Group]:

@@ -131,11 +131,15 @@ class RecordedCaller:
     ) -> Completion:
         """Execute and record an operation. A canceled call stays pending, so its outcome is unknown."""
         process = self._invoke(f, request, is_final=is_final)
+        if node is not None:
+            self._recorder.pinned_calls[node] += 1
         try:
             completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
         except BaseException:
             self._recorder.abandon(process)
             raise
+        if node is not None and completion.outcome == "ok":
+            self._recorder.pinned_replies[node] += 1
         return self._complete(process, completion)
 
     async def call_batch(

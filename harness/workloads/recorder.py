@@ -87,6 +87,9 @@ class Recorder:
         self.last_errors: dict[str, str] = {}
         """The last error of each operation type."""
         self.replies_by_node: Counter[int] = Counter()
+        self.pinned_calls: Counter[int] = Counter()
+        self.pinned_replies: Counter[int] = Counter()
+        """The calls that were meant for each node, and their successes. An adapter may send them to the leader."""
         self.uncounted: Counter[str] = Counter()  # the successes before ``begin_counting``, by operation
         self.ledger = FaultLedger()
         self.effects_of: Callable[[str, Any, Any], list[Effect]] | None = None

@@ -43,7 +43,7 @@ from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.run_warnings import add_warnings
 from telegraft.harness.campaign.real.shrink import RunShrinker, faults_of
 from telegraft.harness.campaign.real.summary import Reproduction, Summary
-from telegraft.harness.campaign.real.survey import Survey
+from telegraft.harness.campaign.real.survey import COUNTED, Survey
 from telegraft.harness.campaign.real.suspects import read_timeline, suspects
 from telegraft.harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from telegraft.harness.campaign.shrink import INTERRUPTED
@@ -375,10 +375,8 @@ class CampaignRun:
         summary.faults_not_tried = [name for name in not_tried if name not in summary.faults_by_kind]
         for name in OUTCOMES:
             summary.fault_outcomes[name] += result.fault_totals[name]
-        for name in plan.params.image_faults if survey else ():  # the table counts their places instead
-            summary.faults -= result.faults.get(name, 0)
-            for fault_outcome, count in result.fault_outcomes.get(name, {}).items():
-                summary.fault_outcomes[fault_outcome] -= count
+        if survey:  # its table counts the places of crash images instead
+            summary.discount(result, plan.params.image_faults if excuse in COUNTED else result.faults)
         left_out = [name for hint in result.coded_hints if isinstance(hint, FaultsLeftOut) for name in hint.faults]
         if plan.params.faults == self._first_faults:  # other families leave out other things
             self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]

@@ -20,35 +20,39 @@ MAX_JOBS = 8
 """Each job is a cluster with its own memory, so only the number of cores raises the number of jobs above this."""
 
 
-def total_idle_s() -> float:
-    """Return how long the cores on which this process may run have been idle in all."""
+def total_busy_s() -> float:
+    """Return how long the cores on which this process may run have been busy in all."""
     times = psutil.cpu_times(percpu=True)
     usable = os.sched_getaffinity(0) if sys.platform == "linux" else range(len(times))
-    return float(sum(core.idle for number, core in enumerate(times) if number in usable))
+    return float(sum(_busy_s(core._asdict()) for number, core in enumerate(times) if number in usable))
+
+
+def _busy_s(times: dict[str, float]) -> float:
+    return sum(times.get(name, 0.0) for name in ("user", "nice", "system", "irq", "softirq", "steal"))
 
 
 class Capacity:
-    """There is at least one job for each of the ``cores``."""
+    """There is at least one job for each of the ``cores``. Under a CPU quota, those may be fewer than the machine's."""
 
     def __init__(
-        self, cores: int, idle_s: Callable[[], float] = total_idle_s, clock: Callable[[], float] = time.monotonic
+        self, cores: int, busy_s: Callable[[], float] = total_busy_s, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._cores = cores
-        self._idle_s = idle_s
+        self._busy_s = busy_s
         self._clock = clock
         self._jobs = cores
         self._begin_window()
 
     def _begin_window(self) -> None:
         self._began_s = self._clock()
-        self._earlier_idle_s = self._idle_s()
+        self._earlier_busy_s = self._busy_s()
 
     def jobs(self, running: int) -> int:
         passed_s = self._clock() - self._began_s
         if passed_s < WINDOW_S:
             return self._jobs
 
-        idle_cores = (self._idle_s() - self._earlier_idle_s) / passed_s
+        idle_cores = self._cores - (self._busy_s() - self._earlier_busy_s) / passed_s
         self._begin_window()
         if idle_cores >= ROOM_CORES and running >= self._jobs:
             self._jobs = max(self._cores, min(running + 1, MAX_JOBS))

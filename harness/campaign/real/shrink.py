@@ -65,12 +65,13 @@ def is_small(plan: RunPlan) -> bool:
 
 
 def moved_earlier(faults: Iterable[FaultPlan]) -> Iterator[FaultPlan]:
-    """Shorten each fault-free interval to at most ``LEAD_IN_S``."""
-    cut_ms = end_ms = 0
+    """Shorten each fault-free interval to at most ``LEAD_IN_S``. A fault that had to wait stays behind the others."""
+    cut_ms = end_ms = start_ms = 0
     for fault in faults:
         cut_ms += max(fault.start_ms - end_ms - round(LEAD_IN_S * 1000), 0)
         end_ms = max(end_ms, fault.end_ms)
-        yield replace(fault, start_ms=fault.start_ms - cut_ms)
+        start_ms = max(start_ms, fault.start_ms - cut_ms)
+        yield replace(fault, start_ms=start_ms)
 
 
 def with_faults(plan: RunPlan, faults: Iterable[FaultPlan]) -> RunPlan:

@@ -1,6 +1,7 @@
 """Defines the result of a campaign of real runs, which is the content of its verdict.json."""
 
 from collections import Counter
+from collections.abc import Iterable
 
 import msgspec
 
@@ -13,6 +14,7 @@ from telegraft.harness.report.crash_findings import ShownFinding
 from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.counts import crashes, with_outcomes
+from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import StartFaults
 
 
@@ -103,6 +105,13 @@ class Summary(BaseSummary, kw_only=True):
     @property
     def faults_tested(self) -> int:
         return self.fault_outcomes.get("tested", self.faults)
+
+    def discount(self, result: Result, families: Iterable[str]) -> None:
+        """Take the faults of these families in a run out of the totals."""
+        for family in families:
+            self.faults -= result.faults.get(family, 0)
+            for outcome, count in result.fault_outcomes.get(family, {}).items():
+                self.fault_outcomes[outcome] -= count
 
     def remedy(self) -> str:
         if self.minutes_needed:

@@ -51,6 +51,9 @@ leaves time for the images."""
 MARGIN = 1.5
 """A run that was cut short would have taken longer."""
 
+COUNTED = ("", TIME_ENDED, NO_EFFECT)
+"""With any other excuse, the families of a run cannot work here, so its faults have tested nothing."""
+
 NO_TIME = "too little time was left"
 ENDED_EARLY = "the campaign ended early"
 AMONG_OTHERS = "its run had other families too"
@@ -189,8 +192,8 @@ class Survey:
         had_no_room = search is not turn.search and excuse == NO_EFFECT and _has_tested_all_injected(result)
         if search.is_default and excuse != TIME_ENDED and not had_no_room:  # every system must be able to take these
             excuse = ""
-        counted = self._count_faults(search, result)
-        if excuse in ("", TIME_ENDED, NO_EFFECT):
+        counted = self._count_faults(search, result) if excuse in COUNTED else []
+        if excuse in COUNTED:
             self._count_images(search, result)
 
         if result.verdict == "invalid":

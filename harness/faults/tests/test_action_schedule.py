@@ -115,6 +115,12 @@ def test_mistakes_in_an_adapters_action_are_explained(fault, message):
         with_actions(declared=[fault])
 
 
+def test_written_repeated_calls_go_to_any_member(tmp_path):
+    assert written(tmp_path, [{"family": "compact", "kind": REPEATED}])[0].aim == "anyone"
+    with pytest.raises(InvalidSchedule, match="go to changing members"):
+        written(tmp_path, [{"family": "compact", "kind": REPEATED, "nodes": [3]}])
+
+
 def test_a_written_call_may_be_undisturbed(tmp_path):
     plans = written(tmp_path, [{"family": "compact", "kind": "undisturbed"}, {"family": "compact"}])
     assert [plan.kind for plan in plans] == ["undisturbed", "one"]

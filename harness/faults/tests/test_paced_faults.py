@@ -56,6 +56,7 @@ class World:
         self.is_hurrying = False
         self.comparisons = []
         self.are_equal = True
+        self.asks_leader = False  # and then has conflicts all the time
         self.recorder = Recorder(io.BytesIO(), lanes=1)
         self.target = Target(
             target().cluster,
@@ -102,9 +103,11 @@ class World:
                 led_s = self.now_s
                 for _ in range(UPDATES_PER_TICK * (10 if self.is_hurrying else 1)):
                     self.recorder.ledger.acknowledge([("add", "key")], 0)
-            self.recorder.replies_by_node.update(serving)
+            self.recorder.replies_by_node.update([self.leader] * len(serving) if self.asks_leader else serving)
+            self.recorder.pinned_calls.update(nodes.keys())
+            self.recorder.pinned_replies.update(serving)
             tally.ok += len(serving)
-            tally.fail += len(nodes) - len(serving)
+            tally.fail += len(nodes) - len(serving) + self.asks_leader
             await trio.sleep(TICK_S)
 
     def _announce(self, fault, description, has_started):
@@ -174,6 +177,14 @@ async def test_the_next_fault_begins_once_every_member_serves(return_s, autojump
     assert return_s < second.start_s - first.end_s < return_s + 2.5
 
 
+async def test_a_deposed_leader_need_not_answer_if_its_clients_ask_the_new_one(autojump_clock):
+    world = World()
+    world.asks_leader = True
+    faults = await world.run([paced("kill", index) for index in range(40)])
+    assert (len(faults), world.nemesis.notes, bool(world.comparisons)) == (40, [], True)
+    assert world.now_s < 100
+
+
 async def test_no_fault_follows_a_member_that_stays_away(autojump_clock):
     world = World(return_s=1000)
     closing = plan("kill", CLOSING, index=2, count=3, begins="when-serving")
@@ -222,17 +233,16 @@ async def test_a_cluster_that_recovers_quickly_gets_further_faults_within_the_du
     assert 120 <= world.now_s < 140
 
 
-async def test_a_saved_schedule_says_what_happened_and_replays_exactly(tmp_path, autojump_clock):
-    params = unaimed(duration_s=90, fault_s=(6, 10))
+@pytest.mark.parametrize("seed", [1, 2, 4])
+async def test_a_saved_schedule_says_what_happened_and_replays_exactly(seed, tmp_path, autojump_clock):
+    params = unaimed(seed=seed, duration_s=90, fault_s=(6, 10))
     world = World()
     faults = await world.run_drawn(params)
     saved = world.nemesis.schedule
     assert [plan.index for plan in saved.faults] == [fault.plan.index for fault in faults]
-    for fault in (fault for fault in faults if fault.plan.begins == "when-serving"):
-        assert fault.plan in saved.faults
-        assert fault.plan.start_ms / 1000 == pytest.approx(fault.start_s, abs=0.01)
+    assert [plan.start_ms / 1000 for plan in saved.faults] == pytest.approx([f.start_s for f in faults], abs=0.05)
     assert saved.has_faults_of(draw_schedule(params))
-    assert not saved.has_faults_of(draw_schedule(params.changed(seed=2)))
+    assert not saved.has_faults_of(draw_schedule(params.changed(seed=9)))
 
     (tmp_path / "schedule.json").write_bytes(saved.encode())
     assert read_schedule(tmp_path / "schedule.json", params) == saved.faults
@@ -265,6 +275,12 @@ def test_the_kill_of_the_leader_comes_first_and_each_family_has_a_turn_before_th
     assert {plan.family for plan in faults[:4]} == set(ON_QUORUM)
     assert (faults[4].family, faults[4].count) == ("kill", 3)
     assert not any(plan.missed_updates for plan in faults[:5])  # some bugs need a timeout to expire
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_with_long_faults_the_kill_of_all_nodes_does_not_displace_that_of_the_leader(seed):
+    kills = [plan for plan in draw_schedule(system(seed=seed, fault_s=(6, 10))).faults if plan.family == "kill"]
+    assert [(plan.aim, plan.count) for plan in kills[:2]] == [("leader", 1), ("leader", 3)]
 
 
 def test_further_faults_meet_in_every_way_and_depend_only_on_the_seed():

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.campaign.real.capacity import MAX_JOBS, WINDOW_S, Capacity, total_idle_s
+from telegraft.harness.campaign.real.capacity import MAX_JOBS, WINDOW_S, Capacity, total_busy_s
 from telegraft.harness.campaign.real.pace import Pace
 
 
 def jobs_over_time(cores, loads):
     """Each load is the share of a core that a run needs during one window. One run ends in each."""
-    machine = SimpleNamespace(now_s=0.0, idle_s=0.0)
-    capacity = Capacity(cores, lambda: machine.idle_s, lambda: machine.now_s)
+    machine = SimpleNamespace(now_s=0.0, busy_s=0.0)
+    capacity = Capacity(cores, lambda: machine.busy_s, lambda: machine.now_s)
     jobs = [capacity.jobs(0)]
     for load in loads:
         machine.now_s += WINDOW_S
-        machine.idle_s += WINDOW_S * max(cores - load * jobs[-1], 0)
+        machine.busy_s += WINDOW_S * min(load * jobs[-1], cores)
         jobs.append(capacity.jobs(jobs[-1]))
     return jobs
 
@@ -32,7 +32,7 @@ def test_a_full_machine_gets_fewer_runs():
 
 def test_jobs_that_are_not_used_are_not_raised():
     clock = iter(range(0, 1000, 10))
-    capacity = Capacity(2, idle_s=iter(range(0, 10**6, 1000)).__next__, clock=clock.__next__)
+    capacity = Capacity(2, busy_s=lambda: 0, clock=clock.__next__)
     assert [capacity.jobs(1) for _ in range(3)] == [2, 2, 2]
 
 
@@ -40,5 +40,5 @@ def test_given_jobs_stay():
     assert Pace(3).jobs() == 3
 
 
-def test_the_cores_have_been_idle_for_part_of_their_time():
-    assert 0 < total_idle_s() < 4096 * time.monotonic()
+def test_the_cores_have_been_busy_for_part_of_their_time():
+    assert 0 < total_busy_s() < 4096 * time.monotonic()

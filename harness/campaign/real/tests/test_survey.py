@@ -320,6 +320,12 @@ def test_a_family_that_cannot_work_is_tried_once(survey):
     assert summary.reason.startswith(f"{summary.seeds - 1} seeds passed;")
 
 
+def test_faults_that_cannot_work_here_count_nowhere(survey):
+    summary = survey(Families({"clock-step": unknown(UNSUPPORTED)}))
+    assert table(summary)["clock-step"] == "not tried: no gcc"
+    assert summary.faults == sum(row.tried for row in summary.families if row.unit == "fault")
+
+
 def test_a_campaign_without_any_complete_run_is_unknown(survey):
     late = dict.fromkeys(("kill", "power-loss"), OutOfTime("canceled"))
     assert survey(Families(late), minutes=1.5).verdict == "unknown"
