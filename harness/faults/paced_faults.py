@@ -68,7 +68,8 @@ class PacedFaults:
         """Execute all planned groups, and the further ones that should end by ``end_s``."""
 
         def has_room(plan: FaultPlan) -> bool:
-            return self._clock.now_s + plan.duration_ms / 1000 <= end_s and not self._has_member_failed
+            usual_s = plan.duration_ms / 1000 / (2 if plan.missed_updates else 1)
+            return self._clock.now_s + usual_s <= end_s and not self._has_member_failed
 
         for group in sequence.groups(has_room):
             first = group[0]
@@ -90,7 +91,7 @@ class PacedFaults:
         async with trio.open_nursery() as nursery:
             for plan in others:
                 if plan.begins == "during-previous":
-                    nursery.start_soon(self._meet, first, plan, sequence)
+                    nursery.start_soon(self._meet, first, plan)
             victims = await self._nemesis.inject(first)
 
         for plan in others:
@@ -98,14 +99,13 @@ class PacedFaults:
                 await trio.sleep(plan.rng().choice(RETURNS_S))
                 victims = await self._nemesis.inject(_after(sequence.move(plan, self._clock.now_s), victims))
 
-    async def _meet(self, first: FaultPlan, second: FaultPlan, sequence: FaultSequence) -> None:
+    async def _meet(self, first: FaultPlan, second: FaultPlan) -> None:
         target = self._target
         await wait_until(lambda: first in self._nemesis.started, target, math.inf)
         leader = target.leader()
-        began_s = trio.current_time()
         with trio.move_on_after(min(second.start_ms - first.start_ms, first.duration_ms) / 1000):
             await wait_until(lambda: target.leader() != leader, target, math.inf)
-        await self._nemesis.inject(sequence.move(second, first.start_ms / 1000 + trio.current_time() - began_s))
+        await self._nemesis.inject(second)
 
     async def _require_service(self) -> None:
         """Only a member with clients of its own can show that it serves."""

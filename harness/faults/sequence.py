@@ -3,7 +3,8 @@
 They come in *groups*: a fault that begins when the cluster serves, and those that are to meet it.
 
 In a drawn schedule, each group moves to the time at which it can begin, and further groups follow while the run has
-time left. The saved schedule has those times. A replay begins no group earlier, and adds none.
+time left. The saved schedule has those times. A replay begins no group earlier, and adds none. A fault that is to
+meet an election keeps its planned delay, since the election of a replay may come later.
 """
 
 from collections import deque
@@ -65,7 +66,7 @@ class FaultSequence:
         return group
 
     def move(self, plan: FaultPlan, start_s: float) -> FaultPlan:
-        """Return a later fault of the current group with the time at which it begins."""
+        """Return a fault that follows another of the current group, with the time at which it begins."""
         if self._is_exact:
             return plan
         place = self._begun.index(plan)

@@ -226,11 +226,11 @@ async def test_a_second_fault_meets_a_deposed_leader_before_it_serves(aim, victi
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_cluster_that_recovers_quickly_gets_further_faults_within_the_duration(seed, autojump_clock):
-    params = unaimed(seed=seed, duration_s=120, fault_s=(6, 10))
+    params = unaimed(seed=seed, duration_s=120, fault_s=(6, 10), targets=("leader",))
     world = World()
     faults = await world.run_drawn(params)
-    assert len(faults) > len(draw_schedule(params).faults)
-    assert 120 <= world.now_s < 140
+    assert len(faults) > 1.5 * len(draw_schedule(params).faults)
+    assert 120 <= world.now_s < 135
 
 
 @pytest.mark.parametrize("seed", [1, 2, 4])
@@ -240,7 +240,8 @@ async def test_a_saved_schedule_says_what_happened_and_replays_exactly(seed, tmp
     faults = await world.run_drawn(params)
     saved = world.nemesis.schedule
     assert [plan.index for plan in saved.faults] == [fault.plan.index for fault in faults]
-    assert [plan.start_ms / 1000 for plan in saved.faults] == pytest.approx([f.start_s for f in faults], abs=0.05)
+    for written, fault in zip(saved.faults, faults, strict=True):
+        assert written.begins == "during-previous" or written.start_ms / 1000 == pytest.approx(fault.start_s, abs=0.05)
     assert saved.has_faults_of(draw_schedule(params))
     assert not saved.has_faults_of(draw_schedule(params.changed(seed=9)))
 
