@@ -40,10 +40,8 @@ async def drain(target: Target) -> None:
 
 async def have_caught_up(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
     """Wait until these members have caught up. Return False if they do not."""
-    return await _have_served(members, target, operations) and await agree_at_rest(target)
-
-
-async def agree_at_rest(target: Target) -> bool:
+    if not await _have_served(members, target, operations):
+        return False
     with target.resting():
         await drain(target)
         return await target.wait_until_equal()

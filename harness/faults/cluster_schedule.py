@@ -8,7 +8,7 @@ The other families run at the same time, on timelines of their own (``Track``) t
 In a short run, slots and windows shrink until each requested family has one, but no fault becomes shorter than its
 minimum. The verdict names the families that did not fit.
 
-With ``--system``, the faults on the quorum are *paced*: the slots only say which faults a run has at least, and
+With ``--system``, the faults on the quorum are *paced*: the first slots only say which faults a run has at least, and
 events say when they begin and end (``telegraft.harness.faults.sequence``). The kill of the leader comes first, and the
 random faults come last. One slot kills all nodes, which exposes writes that were acknowledged before they were durable.
 If the run has the family ``power-loss``, that slot is one of its faults.
@@ -54,14 +54,17 @@ EARLY_END_SHARE = 0.85
 """The share of the paced faults that may end at their effect. Some bugs need a timeout to expire, so a family's first
 fault on the leader lasts as planned, and so does its first on other nodes."""
 
-LAG_SHARE = 0.3
-LAG_S = 15.0
+LAG_SHARE = 0.2
+LAG_S = 8.0
 MAX_LAG = 6000
 LAGGING_RUN_S = 60.0
 """In a run of at least that length, this share of the faults before a return lasts for as many updates as there are
 operations in ``LAG_S``, so that its victim needs a snapshot."""
 
 RESTART_S = 0.5
+
+PLANNED_S = 30.0
+"""A paced run has the faults that fit into this time, even if they take longer."""
 
 OVERRUN_RUN_S = 20.0
 """Without a spare slot, a paced run of this length gets a further one for the kill of all nodes."""
@@ -95,6 +98,9 @@ def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
         needed_slots += 1
     rng = substream(params.seed, "schedule", "nodes")
     slots = draw_slots(rng, params.duration_s, params.fault_duration_s or params.quorum_fault_s, needed_slots)
+
+    if params.paces_faults:  # the time decides how many further faults follow
+        slots = slots[: max(needed_slots + 1, sum(slot.start_s < PLANNED_S for slot in slots))]
 
     placed = []
     has_room = len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)

@@ -13,7 +13,7 @@ import trio
 from msgspec.structs import replace
 
 from telegraft.harness.faults.activity import wait_until
-from telegraft.harness.faults.catching_up import Operations, agree_at_rest
+from telegraft.harness.faults.catching_up import Operations
 from telegraft.harness.faults.episodes import GAP_S, becomes_healthy
 from telegraft.harness.faults.family import Family, FaultPlan, Target
 from telegraft.harness.faults.ledger import Entry
@@ -140,10 +140,16 @@ class PacedFaults:
             return
         with self._clock.held():
             async with self._nemesis.calls.paused():
-                if not (await becomes_healthy(self._target) and await agree_at_rest(self._target)):
+                if not await self._do_members_agree():
                     await self._nemesis.end_early("the members did not catch up before a restart")
         self._compared_s = self._clock.now_s
         await trio.sleep(GAP_S)  # for updates that the kill can put at stake
+
+    async def _do_members_agree(self) -> bool:
+        if not await becomes_healthy(self._target):
+            return False
+        with self._target.resting():
+            return await self._target.wait_until_equal()
 
 
 def _after(plan: FaultPlan, victims: tuple[int, ...]) -> FaultPlan:

@@ -41,6 +41,7 @@ class Capacity:
         self._busy_s = busy_s
         self._clock = clock
         self._jobs = cores
+        self._idle_cores: float = cores  # in the last window
         self._begin_window()
 
     def _begin_window(self) -> None:
@@ -54,7 +55,9 @@ class Capacity:
 
         idle_cores = self._cores - (self._busy_s() - self._earlier_busy_s) / passed_s
         self._begin_window()
-        if idle_cores >= ROOM_CORES and running >= self._jobs:
+        has_room = min(idle_cores, self._idle_cores) >= ROOM_CORES  # a run may have been waiting for a moment
+        self._idle_cores = idle_cores
+        if has_room and running >= self._jobs:
             self._jobs = max(self._cores, min(running + 1, MAX_JOBS))
         elif idle_cores < FULL_CORES:
             self._jobs = max(self._cores, min(self._jobs, running - 1))

@@ -65,6 +65,7 @@ class _Turn:
     search: Search
     part: Search  # the same, or only its untested families
     began_s: float
+    duration_s: float  # as planned
 
 
 class Survey:
@@ -110,7 +111,7 @@ class Survey:
                 elapsed_s = now_s - min(turn.began_s for turn in self._turns.values())
                 params = self._draw_later(part, seed, min(elapsed_s, LEFT_SHARE * left_s))
             if not self._turns or fits(params, self._longest_s.get(search, 0.0)):
-                self._turns[seed] = _Turn(search, part, now_s)
+                self._turns[seed] = _Turn(search, part, now_s, params.duration_s)
                 self._running.add(seed)
                 return params
         return None
@@ -155,7 +156,7 @@ class Survey:
             running = [self._turns[seed] for seed in turns if seed in self._running]
             if self._is_waiting(search) and len(turns) < EARLY_TURNS:
                 return int(search.has_images), len(turns)
-            running_s = sum(max(now_s - turn.began_s, search.params.duration_s) for turn in running)
+            running_s = sum(max(now_s - turn.began_s, turn.duration_s) for turn in running)
             return 2, (self._spent_s[search] + running_s) / search.share
 
         return sorted((search for search in self._searches if self._has_core(cores) or not search.has_images), key=rank)

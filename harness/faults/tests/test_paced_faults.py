@@ -229,7 +229,7 @@ async def test_a_cluster_that_recovers_quickly_gets_further_faults_within_the_du
     params = unaimed(seed=seed, duration_s=120, fault_s=(6, 10), targets=("leader",))
     world = World()
     faults = await world.run_drawn(params)
-    assert len(faults) > 1.5 * len(draw_schedule(params).faults)
+    assert len(faults) > 1.5 * 120 / 9  # planned faults and their gaps would take 9 s each
     assert 120 <= world.now_s < 135
 
 

@@ -30,6 +30,10 @@ def test_a_full_machine_gets_fewer_runs():
     assert jobs_over_time(2, [0.3] * 4 + [1.0] * 5) == [2, 3, 4, 5, 6, 5, 4, 3, 2, 2]
 
 
+def test_a_moment_of_idleness_adds_no_run():
+    assert jobs_over_time(2, [0.9, 0.1, 0.9, 0.1, 0.1]) == [2, 2, 2, 2, 2, 3]
+
+
 def test_jobs_that_are_not_used_are_not_raised():
     clock = iter(range(0, 1000, 10))
     capacity = Capacity(2, busy_s=lambda: 0, clock=clock.__next__)
