@@ -120,4 +120,4 @@ class _Planner:
         draw = max((kill.aimed("", role, len(self._members)) for role in roles), key=lambda draw: draw.count)
         _, order = next(self._turns(self._rng))
         plan = self._plan(kill.name, CLOSING, self._end_ms, CLOSING_S, draw.aim, order)
-        return replace(plan, count=draw.count, begins="when-serving" if params.paces_faults else "on-time")
+        return replace(plan, count=draw.count, begins="when-serving" if params.paces_faults else "")

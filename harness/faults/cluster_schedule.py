@@ -142,7 +142,7 @@ def _paced(placed: list[Placed], params: ScheduleParams, *, has_first_turns: boo
 
         has_effect = fault.family in LEADER_FAMILIES or isinstance(family, Kill)
         may_end_early = has_effect and not is_first and not params.fault_duration_s and rng.random() < EARLY_END_SHARE
-        begins: Beginning = "when-serving" if family.removes_nodes and fault.begins == "on-time" else fault.begins
+        begins: Beginning = "when-serving" if family.removes_nodes and not fault.begins else fault.begins
         yield replace(fault, begins=begins, missed_updates=fault.missed_updates or FEW_UPDATES * may_end_early)
 
 
@@ -224,7 +224,7 @@ def _draw_nested(rng: random.Random, outer: Placed, removing: list[str], params:
     delay_s = outer.slot.duration_s * rng.uniform(0.2, 0.5)
     duration_s = (outer.slot.duration_s - delay_s) * rng.uniform(0.4, 1.0)
     slot = Slot(outer.slot.start_s + delay_s, duration_s)
-    begins: Beginning = "during-previous" if params.paces_faults else "on-time"
+    begins: Beginning = "during-previous" if params.paces_faults else ""
     return [Placed(slot, name, families[name].draw(rng, params.nodes), begins=begins)]
 
 
@@ -274,7 +274,7 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], param
             fixed[spare[len(named)]] = total_kill
         elif killing != "kill":
             fixed |= {number: total_kill for number, name in named.items() if name == killing}
-        elif params.paces_faults and params.duration_s >= OVERRUN_RUN_S:
+        elif params.paces_faults and params.duration_s >= OVERRUN_RUN_S and not params.fault_duration_s:
             last = slots[-1]
             slots = [*slots, Slot(last.start_s + last.duration_s + GAP_S[0], last.duration_s)]
             fixed[len(slots) - 1] = total_kill

@@ -30,9 +30,9 @@ from telegraft.harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone", "previous"]
 
-Beginning: TypeAlias = Literal["on-time", "when-serving", "during-previous", "on-return"]
-"""When a fault begins: at its time; once every member serves after the fault before it; during that fault, but no later
-than the election that it causes; or as soon as its victims are back."""
+Beginning: TypeAlias = Literal["", "when-serving", "during-previous", "on-return"]
+"""When a fault begins: by default, at its time; once every member serves after the fault before it; during that fault,
+but no later than the election that it causes; or as soon as its victims are back."""
 
 TargetName: TypeAlias = Literal["leader", "follower", "minority", "majority", "all"]
 
@@ -80,13 +80,13 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     tier: str = ALL_TIERS
     callers: Callers = ()  # see ``telegraft.harness.faults.tier_links``
     awaits_workers: bool = False  # see ``telegraft.harness.faults.worker_readiness``
-    begins: Beginning = "on-time"
+    begins: Beginning = ""
     missed_updates: int = 0  # lets a paced fault end once it has had its effect; see ``effects``
 
     @property
     def is_paced(self) -> bool:
         """Whether it begins at an event; see ``telegraft.harness.faults.sequence``."""
-        return self.begins != "on-time"
+        return bool(self.begins)
 
     @property
     def is_aimed(self) -> bool:

@@ -47,10 +47,11 @@ class RepeatedCalls:
         self._pauses = 0
         self._victim: int | None = None
         self._is_ending = False
+        self._owed = {plan.family for plan in plans}  # the pauses are short until these are called
         self._pause = trio.CancelScope()
 
     async def run(self, reach: Callable[[float], Awaitable[None]]) -> None:
-        """Make calls until ``end``, and at least one of each action. ``reach`` waits for a time of the schedule."""
+        """Make calls until ``end``, and then one more of each action. ``reach`` waits on the schedule."""
 
         async def admit(plan: FaultPlan) -> None:
             await reach(plan.start_ms / 1000)
@@ -60,21 +61,25 @@ class RepeatedCalls:
         async with trio.open_nursery() as nursery:
             for plan in self._plans:
                 nursery.start_soon(admit, plan)
-            while not all(self._is_ending and self._calls[plan.family] for plan in self._plans):
+            while self._plans:
                 if not self._pauses:
                     self._begin_round(nursery)
-                has_called_all = all(self._calls[plan.family] for plan in self._plans)
-                pause_s = self._rng.uniform(*(self._pause_s if has_called_all else PAUSES_S[0]))
+                if self._is_ending and not self._owed:
+                    return
+                pause_s = self._rng.uniform(*(PAUSES_S[0] if self._owed else self._pause_s))
                 with trio.move_on_after(pause_s) as self._pause:
                     await trio.sleep(math.inf)
 
     def end(self) -> None:
+        """The last calls meet no fault, and no restart can undo what they do before the run has looked at it."""
         self._is_ending = True
+        self._owed = {plan.family for plan in self._plans}
         self._pause.cancel()
 
     def _begin_round(self, nursery: trio.Nursery) -> None:
         idle = list({plan.family: plan for plan in self._due if plan.family not in self._running}.values())
         self._rng.shuffle(idle)
+        idle = [plan for plan in idle if plan.family in self._owed or not self._is_ending]
         idle.sort(key=lambda plan: self._calls[plan.family])
         if not idle:
             return
@@ -86,6 +91,7 @@ class RepeatedCalls:
             aim = "anyone" if self._victim in members else plan.aim
             self._calls[plan.family] += 1
             self._running.add(plan.family)
+            self._owed.discard(plan.family)
             nursery.start_soon(self._make, replace(plan, index=index, aim=aim, order=tuple(order)))
 
     async def _make(self, call: FaultPlan) -> None:

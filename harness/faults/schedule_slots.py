@@ -80,7 +80,7 @@ class Placed:
     family: str
     draw: Draw
     order: tuple[int, ...] = ()  # of the nodes as victims, unless it is random
-    begins: Beginning = "on-time"
+    begins: Beginning = ""
     missed_updates: int = 0
 
 

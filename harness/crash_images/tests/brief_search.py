@@ -17,7 +17,7 @@ from telegraft.impl.cli.node.startup import without_garbage_collection
 from telegraft.impl.runtime.processes.shutdown import parent_death_hook
 lazy from telegraft.harness.cluster.tracer.tests.traced_programs import PATIENCE_S
 lazy from telegraft.harness.crash_images import check, search, start_fault_search
-lazy from telegraft.harness.faults import episodes
+lazy from telegraft.harness.faults import cluster_schedule, episodes
 lazy from telegraft.harness.run import fault_phase
 lazy from telegraft.harness.verdict import decide
 
@@ -60,7 +60,7 @@ def launch(gap_s=0.3, serving_s=1.0):
         start_fault_search.OTHER_IMAGES_S = sized(0, start_fault_search.OTHER_IMAGES_S)
         check.MIN_SUCCEEDED = fault_phase.MIN_SUCCEEDED = decide.MIN_SUCCEEDED = sized(80, decide.MIN_SUCCEEDED)
         episodes.UPDATES_PER_S = sized(30, episodes.UPDATES_PER_S)
-        episodes.LEAD_IN_S = sized(0.5, episodes.LEAD_IN_S)
+        cluster_schedule.LEAD_IN_S = sized(0.5, cluster_schedule.LEAD_IN_S)
         episodes.GAP_S = sized(gap_s, episodes.GAP_S)
         episodes.SERVING_S = sized(serving_s, episodes.SERVING_S)
     main()

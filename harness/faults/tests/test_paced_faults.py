@@ -264,6 +264,13 @@ async def test_calls_go_on_all_the_time_overlap_and_precede_each_fault_on_its_vi
         assert fault.nodes in [call.nodes for call in made if -0.01 <= fault.start_s - call.start_s <= 0.51]
 
 
+async def test_every_action_is_called_once_more_after_the_last_fault(autojump_clock):
+    calls = [plan(name, REPEATED, index=10 + place, aim="anyone", duration_ms=100) for place, name in enumerate(CALLS)]
+    faults = await World().run([*calls, paced("kill", missed_updates=0)])
+    [kill] = [fault for fault in faults if fault.plan.family == "kill"]
+    assert {call.plan.family for call in faults if call.start_s > kill.end_s} == set(CALLS)
+
+
 async def test_the_shortest_run_calls_every_action(autojump_clock):
     params = with_calls(duration_s=2, faults=())
     assert {fault.plan.family for fault in await World().run(draw_schedule(params), params)} == set(CALLS)

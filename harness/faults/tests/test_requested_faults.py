@@ -140,7 +140,10 @@ def test_every_family_is_scheduled_where_the_duration_allows(params):
     for seed in range(sized(20, 60)):
         faults = draw_schedule(params.model_copy(update={"seed": seed})).faults
         assert {fault.family for fault in faults} == set(params.faults)
-        assert max(fault.end_ms for fault in faults) <= fault_interval(params.duration_s)[1] * 1000 + 1
+        firsts = {fault.family: fault for fault in reversed(faults)}.values()  # events time the later paced ones
+        timed = [*firsts, *(fault for fault in faults if not fault.is_paced)]
+        assert max(fault.end_ms for fault in timed) <= fault_interval(params.duration_s)[1] * 1000 + 1
+        faults = [fault for fault in faults if fault.begins != "on-return"]
         full = [f for f in faults if f.family in QUORUM and shortest_s <= f.duration_ms / 1000 <= longest_s]
         assert {fault.family for fault in full} == set(params.faults) & set(QUORUM)
         gaps_ms = [later.start_ms - one.end_ms for one, later in itertools.pairwise(full)]
