@@ -55,10 +55,10 @@ class Capacity:
 
         idle_cores = self._cores - (self._busy_s() - self._earlier_busy_s) / passed_s
         self._begin_window()
-        has_room = min(idle_cores, self._idle_cores) >= ROOM_CORES  # a run may have been waiting for a moment
+        recent = (idle_cores, self._idle_cores)  # a run may have been waiting or starting for a moment
         self._idle_cores = idle_cores
-        if has_room and running >= self._jobs:
+        if min(recent) >= ROOM_CORES and running >= self._jobs:
             self._jobs = max(self._cores, min(running + 1, MAX_JOBS))
-        elif idle_cores < FULL_CORES:
+        elif max(recent) < FULL_CORES:
             self._jobs = max(self._cores, min(self._jobs, running - 1))
         return self._jobs

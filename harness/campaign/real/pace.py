@@ -1,6 +1,6 @@
 """Learns from finished runs how long the next ones take, and counts those that are running."""
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from statistics import median
 
@@ -40,7 +40,7 @@ class Pace:
         self._is_mixed = is_mixed  # some runs take crash images, and others do not
         self._jobs = jobs
         self._capacity = capacity
-        self._running = 0
+        self._running: Counter[bool] = Counter()  # by ``_is_apart``
         self._times: deque[float] = deque(maxlen=SAMPLES)  # relative to the planned time
         self._overheads_s: deque[float] = deque([OVERHEAD_S], maxlen=SAMPLES)  # before and after the workload
 
@@ -50,15 +50,18 @@ class Pace:
 
     def watch(self, plans: Iterable[RunPlan]) -> Iterator[RunPlan]:
         """Yield the plans, and count each as it starts."""
-        self._running = 0  # the runs of earlier plans have ended, or were canceled without a result
+        self._running.clear()  # the runs of earlier plans have ended, or were canceled without a result
         for plan in plans:
-            self._running += 1
+            self._running[self._is_apart(plan)] += 1
             yield plan
 
+    def _is_apart(self, plan: RunPlan) -> bool:
+        """Crash images say nothing about the time of other runs, and take none of their jobs."""
+        return self._is_mixed and bool(plan.params.image_faults)
+
     def add(self, plan: RunPlan, outcome: RunOutcome | NoResult) -> None:
-        self._running -= 1
-        is_apart = self._is_mixed and plan.params.image_faults  # they say nothing about the time of other runs
-        if is_apart or isinstance(outcome, NoResult):
+        self._running[self._is_apart(plan)] -= 1
+        if self._is_apart(plan) or isinstance(outcome, NoResult):
             return
         self._overheads_s.append(outcome.elapsed_s - (outcome.result.duration_s or plan.params.duration_s))
         self._times.append(outcome.elapsed_s / _planned_s(plan))
@@ -78,11 +81,13 @@ class Pace:
             return max(self._overheads_s) + IMAGE_DURATIONS * params.duration_s
         if not params.subject.has_adapter or params.topology.tiers:
             return self.longest_s(plan)
-        return max(self._overheads_s) + min(params.duration_s, LEAST_FAULTS_S)
+        return median(self._overheads_s) + min(params.duration_s, LEAST_FAULTS_S)
 
     def jobs(self) -> int:
         """Return how many runs to execute at a time. Most of them wait for timers, and need a fraction of a core."""
-        return self._capacity.jobs(self._running) if self._capacity else self._jobs
+        if self._capacity is None:
+            return self._jobs
+        return self._capacity.jobs(self._running[False]) + self._running[True]
 
 
 def _aiming_s(plan: RunPlan) -> float:

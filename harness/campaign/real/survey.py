@@ -24,7 +24,6 @@ from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome
 from telegraft.harness.campaign.real.searches import IMAGES_WITH_POWER_LOSS, LEAST_BRIEF_S, Search
 from telegraft.harness.campaign.real.shapes import MAX_OPERATIONS, Load
 from telegraft.harness.params.base import Params
-from telegraft.harness.randomness import substream
 from telegraft.harness.verdict.doubts import ActionNeverSucceeded, FaultsMissed
 from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.result import Result
@@ -38,8 +37,8 @@ EARLY_TURNS = 3
 
 LONGEST_RUN_S = 120.0
 
-HEAVY_SHARE = 1 / 3
-"""The share of the later runs that keep their duration, and draw their load."""
+LONG_RUNS_PER_HEAVY = 3
+"""After this many long runs, one keeps its duration and draws its load."""
 
 LEFT_SHARE = 0.7
 """The most of the remaining time that a long run plans to use."""
@@ -66,6 +65,7 @@ class _Turn:
     part: Search  # the same, or only its untested families
     began_s: float
     duration_s: float  # as planned
+    may_be_long: bool
 
 
 class Survey:
@@ -105,13 +105,14 @@ class Survey:
         for search in self._candidates(now_s, cores):
             is_retry = self._turns_of(search) and self._is_waiting(search)
             part = search.only(self._untested(search)) if is_retry else search
-            if is_retry or not self._turns_of(search):
+            is_plain = is_retry or not self._turns_of(search)
+            if is_plain:
                 params = self._draw_plain(part, seed, left_s)
             else:
                 elapsed_s = now_s - min(turn.began_s for turn in self._turns.values())
                 params = self._draw_later(part, seed, min(elapsed_s, LEFT_SHARE * left_s))
             if not self._turns or fits(params, self._longest_s.get(search, 0.0)):
-                self._turns[seed] = _Turn(search, part, now_s, params.duration_s)
+                self._turns[seed] = _Turn(search, part, now_s, params.duration_s, search.has_long_runs and not is_plain)
                 self._running.add(seed)
                 return params
         return None
@@ -126,7 +127,8 @@ class Survey:
 
     def _draw_later(self, search: Search, seed: int, longest_s: float) -> Params:
         params = search.params
-        if not search.has_long_runs or substream(seed, "survey", "load").random() < HEAVY_SHARE:
+        later = sum(turn.may_be_long for turn in self._turns.values())
+        if not search.has_long_runs or (later + 1) % (LONG_RUNS_PER_HEAVY + 1) == 0:
             return self._params_of(params, seed, "drawn")
         checkable_s = params.duration_s * MAX_OPERATIONS / params.planned_operations  # the user may have set the load
         duration_s = max(params.duration_s, math.floor(min(longest_s, checkable_s, LONGEST_RUN_S)))

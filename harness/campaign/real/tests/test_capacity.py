@@ -27,7 +27,7 @@ def test_runs_are_added_one_by_one_while_they_fit(cores, load, jobs):
 
 
 def test_a_full_machine_gets_fewer_runs():
-    assert jobs_over_time(2, [0.3] * 4 + [1.0] * 5) == [2, 3, 4, 5, 6, 5, 4, 3, 2, 2]
+    assert jobs_over_time(2, [0.3] * 4 + [1.0] * 5) == [2, 3, 4, 5, 6, 6, 5, 4, 3, 2]
 
 
 def test_a_moment_of_idleness_adds_no_run():

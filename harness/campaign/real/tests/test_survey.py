@@ -7,6 +7,7 @@ import pytest
 
 from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.campaign.real.campaign import CampaignRun
+from telegraft.harness.campaign.real.capacity import Capacity
 from telegraft.harness.campaign.real.pace import Pace
 from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome, RunPlan
 from telegraft.harness.campaign.real.report import detail_lines, write_report
@@ -147,12 +148,13 @@ def test_crash_images_get_half_of_the_cores_and_leave_the_pace_of_other_runs_alo
     [images] = [params for params in running if params.image_faults]
     assert not images.shape.parts
 
-    pace = Pace(2, is_mixed=True)
+    pace = Pace(2, capacity=Capacity(2, clock=lambda: 0), is_mixed=True)
     plain, heavy = pace.watch(RunPlan(params, tmp_path) for params in (running[0], images))
     pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38))
     expected_s = pace.longest_s(plain)
+    assert pace.jobs() == 3
     pace.add(heavy, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=400))
-    assert pace.longest_s(plain) == expected_s
+    assert (pace.jobs(), pace.longest_s(plain)) == (2, expected_s)
 
 
 def later_runs(campaign_of, *options, left_s=600):
