@@ -114,7 +114,7 @@ class RepeatedCalls:
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
-        """Let the running calls end, and begin none during the block."""
+        """Let the running calls end, and begin none during the block. Each action is called soon afterwards."""
         self._pauses += 1
         try:
             while self._running:  # noqa: ASYNC110
@@ -122,3 +122,5 @@ class RepeatedCalls:
             yield
         finally:
             self._pauses -= 1
+            self._owed = {plan.family for plan in self._plans}
+            self._pause.cancel()

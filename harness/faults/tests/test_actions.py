@@ -150,6 +150,7 @@ async def test_no_repeated_call_begins_during_a_stop(world, autojump_clock):
     calls = [entry for entry in nemesis.started.values() if entry.family == "compact"]
     assert {call.healed_at < stop.exposed_from for call in calls} == {True, False}
     assert all(call.healed_at < stop.exposed_from or call.exposed_from > stop.healed_at for call in calls)
+    assert world.events[world.events.index("upgrade without [2]") + 1] == "compact without []"
 
 
 async def test_an_upgrade_takes_the_followers_before_the_leader(world, autojump_clock):
