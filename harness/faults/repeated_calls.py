@@ -1,20 +1,22 @@
 """Calls the actions that have only ``run`` again and again, beside all other faults.
 
 Each *round* calls two of them on one member, so that they overlap. Before a fault on the quorum, the rounds go to its
-victim, so that it strikes during a call or shortly after one.
+victim, so that it strikes during a call or shortly after one. The next update can hide what an action has left undone,
+so before some kills the clients rest, and one action is called alone.
 """
 
 import math
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager
 from itertools import count
 
 import trio
 from msgspec.structs import replace
 
 from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.randomness import substream
 
 CALLS_PER_ROUND = 2
 
@@ -23,6 +25,10 @@ PAUSES_S = ((0.4, 1.0), (1.5, 3.5), (1.5, 3.5))
 
 LEADS_S = (0.0, 0.03, 0.08, 0.2, 0.5)
 """How long before a fault a round begins."""
+
+AT_REST_SHARE = 1 / 3
+SAVING_S = 0.3
+"""The share of the kills that follow a call at rest, and the time that the members then get to save their state."""
 
 POLL_S = 0.05
 
@@ -87,12 +93,15 @@ class RepeatedCalls:
         members = idle[0].order
         order = sorted(self._rng.sample(members, len(members)), key=lambda member: member != self._victim)
         for plan in idle[:CALLS_PER_ROUND]:
-            index = next(self._indices) if self._calls[plan.family] else plan.index
-            aim = "anyone" if self._victim in members else plan.aim
-            self._calls[plan.family] += 1
-            self._running.add(plan.family)
-            self._owed.discard(plan.family)
-            nursery.start_soon(self._make, replace(plan, index=index, aim=aim, order=tuple(order)))
+            nursery.start_soon(self._make, self._begin_call(plan, order))
+
+    def _begin_call(self, plan: FaultPlan, order: Sequence[int]) -> FaultPlan:
+        index = next(self._indices) if self._calls[plan.family] else plan.index
+        aim = "anyone" if self._victim in order else plan.aim
+        self._calls[plan.family] += 1
+        self._running.add(plan.family)
+        self._owed.discard(plan.family)
+        return replace(plan, index=index, aim=aim, order=tuple(order))
 
     async def _make(self, call: FaultPlan) -> None:
         try:
@@ -111,6 +120,21 @@ class RepeatedCalls:
             yield
         finally:
             self._victim = None
+
+    def follows_call_at_rest(self, kill: FaultPlan) -> bool:
+        is_drawn = substream(kill.seed or 0, "at rest", kill.index).random() < AT_REST_SHARE
+        return is_drawn and bool(self._due) and not self._is_ending
+
+    @asynccontextmanager
+    async def after_call_at_rest(self, resting: AbstractContextManager[None]) -> AsyncIterator[None]:
+        """Call one action while nothing else happens, and keep it that way during the block."""
+        async with self.paused():
+            with resting:
+                plan = self._rng.choice(self._due)
+                await trio.sleep(SAVING_S)
+                await self._make(self._begin_call(plan, self._rng.sample(plan.order, len(plan.order))))
+                await trio.sleep(SAVING_S)
+                yield
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:

@@ -4,6 +4,7 @@ import io
 import math
 from collections import Counter
 from contextlib import contextmanager
+from dataclasses import replace
 from itertools import islice, pairwise
 from types import SimpleNamespace
 
@@ -262,6 +263,26 @@ async def test_calls_go_on_all_the_time_overlap_and_precede_each_fault_on_its_vi
     assert sum(later.start_s < call.end_s and later.nodes == call.nodes for call, later in pairwise(made)) >= 10
     for fault in (fault for fault in faults if fault.plan.family == "partition"):
         assert fault.nodes in [call.nodes for call in made if -0.01 <= fault.start_s - call.start_s <= 0.51]
+
+
+async def test_some_kills_follow_a_single_call_while_the_clients_rest(autojump_clock):
+    world = World()
+    rests = []
+
+    @contextmanager
+    def resting():
+        began_s = world.now_s
+        yield
+        rests.append((began_s, world.now_s))
+
+    world.target = replace(world.target, resting=resting)
+    calls = [plan(name, REPEATED, index=20 + place, aim="anyone", duration_ms=100) for place, name in enumerate(CALLS)]
+    faults = await world.run([*calls, *(paced("kill", index, start_ms=2000) for index in range(9))])
+    assert 0 < len(rests) < 9
+    for began_s, ended_s in rests:
+        call, kill = [fault for fault in faults if began_s <= fault.start_s <= ended_s and fault.end_s > began_s][:2]
+        assert (call.plan.kind, kill.plan.family, kill.start_s) == (REPEATED, "kill", ended_s)
+        assert call.end_s < kill.start_s
 
 
 async def test_every_action_is_called_once_more_after_the_last_fault(autojump_clock):
