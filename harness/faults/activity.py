@@ -1,6 +1,7 @@
 """Tells from their traffic when restarted nodes are at work again, since only the front tier has a health check."""
 
 from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager
 
 import trio
 
@@ -15,9 +16,16 @@ WORKING_S = 2.0
 POLL_S = 0.02
 
 
+def time_limit(target: Target, seconds: float) -> AbstractContextManager[trio.CancelScope]:
+    """Like ``trio.move_on_after``, but the limit grows with the machine's load."""
+    node = next(iter(target.cluster.nodes.values()))
+    limit: AbstractContextManager[trio.CancelScope] = node.move_on_after(seconds)
+    return limit
+
+
 async def wait_until(condition: Callable[[], object], target: Target, limit_s: float = ACTIVITY_S) -> None:
     """Wait until the condition holds, or for ``limit_s``, which grows with the machine's load."""
-    with next(iter(target.cluster.nodes.values())).move_on_after(limit_s):
+    with time_limit(target, limit_s):
         while not condition():  # noqa: ASYNC110 (it polls other processes)
             await trio.sleep(POLL_S)
 

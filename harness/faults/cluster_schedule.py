@@ -269,12 +269,14 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], param
 
     killing = _total_kill_family(params)
     if params.kills_all_nodes and killing in removing:
+        is_long = params.duration_s >= OVERRUN_RUN_S and len(slots) > 1
+        may_overrun = params.paces_faults and is_long and not params.fault_duration_s
         total_kill = killing, Draw("all", "leader", nodes)
         if len(spare) > len(named):
             fixed[spare[len(named)]] = total_kill
         elif killing != "kill":
             fixed |= {number: total_kill for number, name in named.items() if name == killing}
-        elif params.paces_faults and params.duration_s >= OVERRUN_RUN_S and not params.fault_duration_s:
+        elif may_overrun:
             last = slots[-1]
             slots = [*slots, Slot(last.start_s + last.duration_s + GAP_S[0], last.duration_s)]
             fixed[len(slots) - 1] = total_kill

@@ -8,11 +8,9 @@ A busy machine does not stretch a system's timeouts, so it does not stretch thes
 the effect.
 """
 
-from contextlib import AbstractContextManager
-
 import trio
 
-from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.activity import time_limit, wait_until
 from telegraft.harness.faults.family import FaultPlan, Target, group_sizes
 from telegraft.harness.faults.ledger import FaultLedger
 
@@ -33,7 +31,7 @@ async def wait_for_effect(
     is_minority = len(victims) < len(plan.order) and len(victims) <= group_sizes(len(plan.order))["minority"]
     deposes_leader = is_minority and target.leader() in victims
     if is_minority:
-        with _limit(target, began_s + duration_s - trio.current_time()) as limit:
+        with time_limit(target, max(began_s + duration_s - trio.current_time(), 0)) as limit:
             await wait_until(lambda: target.leader() not in victims, target, duration_s)
             await reach_updates(min(plan.missed_updates, FEW_UPDATES), target, ledger, duration_s, duration_s)
         if plan.missed_updates > FEW_UPDATES and not limit.cancelled_caught:
@@ -47,7 +45,7 @@ async def wait_for_effect(
 async def reach_updates(updates: int, target: Target, ledger: FaultLedger, limit_s: float, stall_s: float) -> bool:
     """Return whether this many further updates succeed within ``limit_s``. Give up if none does for ``stall_s``."""
     enough = ledger.updates + updates
-    with _limit(target, limit_s):
+    with time_limit(target, limit_s):
         while ledger.updates < enough:
             if not await _has_further_update(target, ledger, stall_s):
                 break
@@ -58,7 +56,3 @@ async def _has_further_update(target: Target, ledger: FaultLedger, limit_s: floa
     before = ledger.updates
     await wait_until(lambda: ledger.updates > before, target, limit_s)
     return ledger.updates > before
-
-
-def _limit(target: Target, seconds: float) -> AbstractContextManager[trio.CancelScope]:
-    return next(iter(target.cluster.nodes.values())).move_on_after(max(seconds, 0))

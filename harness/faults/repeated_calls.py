@@ -41,7 +41,7 @@ def is_repetition(call: FaultPlan) -> bool:
 class RepeatedCalls:
     """Makes the calls of the plans of the kind ``repeated``. ``call`` executes one as a fault of its own."""
 
-    def __init__(self, plans: Sequence[FaultPlan], call: Callable[[FaultPlan], Awaitable[None]]) -> None:
+    def __init__(self, plans: Sequence[FaultPlan], call: Callable[[FaultPlan], Awaitable[object]]) -> None:
         self._plans = plans
         self._call = call
         self._rng = plans[0].rng() if plans else random.Random(0)

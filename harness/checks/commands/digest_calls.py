@@ -23,6 +23,9 @@ from telegraft.harness.systems.service.commands import SHOWN_LINES, Call, Output
 from telegraft.harness.workloads.adapter_error import AdapterError
 
 FIRST_PAUSE_S = 0.05
+
+LEAST_IDLE_S = 10.0
+"""Several measurements of their CPU time must show that the members are idle."""
 """A member is mostly behind for only a moment. The pause doubles up to ``PAUSE_S``."""
 
 PROGRESS_PATIENCES = 2
@@ -174,13 +177,23 @@ Ask: TypeAlias = Callable[[DigestCall, int], Awaitable[None]]
 """Runs the command for a member, and limits its time."""
 
 
-async def compare(ask: Ask, members: Collection[int], *, quiet_s: float, patience_s: float) -> Comparison:
+async def compare(
+    ask: Ask,
+    members: Collection[int],
+    *,
+    quiet_s: float,
+    patience_s: float,
+    slowdown: float = 1.0,
+    is_any_busy: Callable[[], bool] = lambda: True,
+) -> Comparison:
     """Sample until the members agree, or have differed without progress for ``quiet_s``.
 
     The command may fail for ``patience_s``. The time after a failure counts anew, since progress may have gone unseen.
+    Both times grow by the machine's ``slowdown``. But that cannot delay members which want no CPU time.
     """
+    patience_s *= slowdown
     seen: set[tuple[int, bytes]] = set()
-    began_s = answered_s = trio.current_time()
+    began_s = answered_s = busy_s = trio.current_time()
     quiet_since_s: float | None = None
     pause_s = FIRST_PAUSE_S
     while True:
@@ -201,7 +214,10 @@ async def compare(ask: Ask, members: Collection[int], *, quiet_s: float, patienc
                 return Comparison(End.CHANGING, sample)
             if has_progress or quiet_since_s is None:
                 quiet_since_s = now_s
-            if called_s - quiet_since_s >= quiet_s:
+            if slowdown > 1 and is_any_busy():
+                busy_s = now_s
+            is_idle = called_s - max(quiet_since_s, busy_s) >= max(quiet_s, LEAST_IDLE_S)
+            if is_idle or called_s - quiet_since_s >= quiet_s * slowdown:
                 return Comparison(End.DIFFERENT, sample)
             seen |= sample.digests
 

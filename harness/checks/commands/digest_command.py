@@ -9,7 +9,7 @@ also asked during the workload, until it prints something else.
 A member that may exit, such as one with damaged files, is left out. The command reaches the nodes as ``check`` does.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from itertools import cycle
 
 import trio
@@ -20,6 +20,7 @@ from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_bet
 from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
 from telegraft.harness.checks.system_check import ServiceCheck, SystemView
 from telegraft.harness.cluster.topology import list_nodes
+from telegraft.harness.crash_images.recovery.progress_signs import Usage
 from telegraft.harness.message import Text, joined
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts
@@ -62,7 +63,14 @@ class DigestCommand(ServiceCheck):
         self._has_stayed_different = False  # in the last comparison, for all of the patience
         self._unfinished_s = 0.0  # the time of a comparison that was interrupted while the members differed
 
-    async def compare(self, members: Collection[int], *, quiet_s: float, patience_s: float) -> Comparison:
+    async def compare(
+        self,
+        members: Collection[int],
+        *,
+        quiet_s: float,
+        patience_s: float,
+        is_any_busy: Callable[[], bool] = lambda: True,
+    ) -> Comparison:
         """Both times are longer on a busy machine."""
 
         async def ask(call: DigestCall, node: int) -> None:
@@ -70,8 +78,9 @@ class DigestCommand(ServiceCheck):
             if call.failure:
                 call.log("digest", f"node {node}:")
 
-        scale = self.run.time_scale
-        return await compare(ask, members, quiet_s=quiet_s * scale, patience_s=patience_s * scale)
+        return await compare(
+            ask, members, quiet_s=quiet_s, patience_s=patience_s, slowdown=self.run.time_scale, is_any_busy=is_any_busy
+        )
 
     async def _ask(self, call: DigestCall, node: int, limit_s: float) -> None:
         with self.run.machine.move_on_after(limit_s):
@@ -86,8 +95,14 @@ class DigestCommand(ServiceCheck):
         quiet_s = min(CATCH_UP_S, patience_s) if self._has_stayed_different else patience_s
         began_s = trio.current_time()
         self._latest.clear()
+        usages = {node: Usage() for node in members}
+
+        def is_any_busy() -> bool:
+            readings = [usage.is_busy(self.cluster.nodes[node].all_pids()) for node, usage in usages.items()]
+            return any(readings)  # each reading begins the next span, so none may be left out
+
         try:
-            comparison = await self.compare(members, quiet_s=quiet_s, patience_s=patience_s)
+            comparison = await self.compare(members, quiet_s=quiet_s, patience_s=patience_s, is_any_busy=is_any_busy)
         except trio.Cancelled:
             if self.run.is_interrupted and len(set(self._latest.values())) > 1:
                 self._unfinished_s = trio.current_time() - began_s

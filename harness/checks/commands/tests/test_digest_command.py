@@ -191,6 +191,18 @@ async def test_only_an_equal_digest_of_data_shows_that_a_member_has_its_copy(
     assert check.run.actions.without_copy == without_copy
 
 
+@pytest.mark.parametrize(("later", "expected"), [("99", "invalid"), ("100", "valid")])
+async def test_a_difference_that_has_outlasted_the_patience_is_only_confirmed(
+    later, expected, prepared, autojump_clock
+):
+    check = await prepared()
+    answering(check, third("99"))
+    assert await check.wait_until_equal() is None
+    began_s = trio.current_time()
+    await compared(check, third(later))
+    assert (check.verdict, trio.current_time() - began_s < PATIENCE_S / 2) == (expected, True)
+
+
 async def test_members_that_agree_are_asked_once(prepared, autojump_clock):
     check = await prepared()
     await compared(check, "100")

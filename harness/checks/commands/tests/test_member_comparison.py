@@ -315,6 +315,19 @@ async def test_any_member_that_stays_behind_differs_although_it_agreed_at_first(
         assert (comparison.end, comparison.sample.outlier) == (End.DIFFERENT, stuck)
 
 
+@pytest.mark.parametrize(("busy_until_s", "waited_s"), [(0, 20), (30, 50), (1000, 80)])
+async def test_a_busy_machine_extends_the_wait_only_while_a_member_computes(busy_until_s, waited_s, autojump_clock):
+    answers = {1: lambda at_s: b"1", 2: lambda at_s: b"2"}
+    began_s = trio.current_time()
+
+    def is_any_busy():
+        return trio.current_time() - began_s < busy_until_s
+
+    ask = answering(answers, random.Random(1))
+    comparison = await compare(ask, answers, quiet_s=20, patience_s=20, slowdown=4, is_any_busy=is_any_busy)
+    assert (comparison.end, trio.current_time() - began_s) == (End.DIFFERENT, pytest.approx(waited_s, abs=3))
+
+
 # --- the check ---
 
 

@@ -27,7 +27,9 @@ def new_check(system=None, **params):
     check = check_of(FailFast, system=system, **{"fail_fast": True} | params)
     check.run.folder = SimpleNamespace(history="history.jsonl")
     check.run.schedule = SimpleNamespace(faults=range(5))
-    check.run.nemesis = SimpleNamespace(started=range(2))
+    check.run.nemesis = SimpleNamespace(
+        started=[SimpleNamespace(index=index) for index in (0, 1, -1)]
+    )  # the last is a repeated call
     return check
 
 

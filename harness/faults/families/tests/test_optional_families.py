@@ -112,9 +112,9 @@ def test_the_leader_is_hit_however_few_faults_there_is_room_for(fault_s, duratio
         assert any(fault.aim == "leader" and fault.family != "client-link" for fault in faults)
 
 
-def test_a_follower_is_cut_off_before_anything_else_happens_to_nodes():
+def test_a_follower_is_cut_off_alone_right_after_the_kill_of_the_leader():
     for seed in range(20):
-        first, second, *_ = (f for f in draw_schedule(params(seed=seed)).faults if f.family != "client-link")
+        _, first, second, *_ = (f for f in draw_schedule(params(seed=seed)).faults if f.family != "client-link")
         assert (first.family, first.aim, first.end_ms < second.start_ms) == ("partition", "follower", True)
 
 
