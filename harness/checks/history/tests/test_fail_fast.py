@@ -11,6 +11,7 @@ from telegraft.harness.checks.history.fail_fast import EVIDENCE_CALLS, FailFast
 from telegraft.harness.checks.history.paged_reads import PagedReads
 from telegraft.harness.checks.setup.control import EVIDENCE
 from telegraft.harness.checks.tests.support import VALID, beside, check_of, invalid, merged, outcome, service
+from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.run.fault_phase import FaultPhase
 from telegraft.harness.run.tests.conclusion import set_course
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -26,10 +27,9 @@ def follower(monkeypatch):
 def new_check(system=None, **params):
     check = check_of(FailFast, system=system, **{"fail_fast": True} | params)
     check.run.folder = SimpleNamespace(history="history.jsonl")
-    check.run.schedule = SimpleNamespace(faults=range(5))
-    check.run.nemesis = SimpleNamespace(
-        started=[SimpleNamespace(index=index) for index in (0, 1, -1)]
-    )  # the last is a repeated call
+    faults = [plan("kill", "one", index=index) for index in range(5)]
+    check.run.schedule = SimpleNamespace(faults=faults)
+    check.run.nemesis = SimpleNamespace(started=[*faults[:2], plan("compact", "repeated", index=-1)])
     return check
 
 
