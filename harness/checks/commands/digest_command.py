@@ -19,8 +19,8 @@ from telegraft.harness.checks.check import Explained, Found
 from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_between, why_not_recovered
 from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
 from telegraft.harness.checks.system_check import ServiceCheck, SystemView
+from telegraft.harness.cluster.process_usage import Usage
 from telegraft.harness.cluster.topology import list_nodes
-from telegraft.harness.crash_images.recovery.progress_signs import Usage
 from telegraft.harness.message import Text, joined
 from telegraft.harness.systems.system import System
 from telegraft.harness.verdict import doubts

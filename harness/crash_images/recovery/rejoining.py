@@ -22,7 +22,8 @@ from telegraft.harness.checks.nodes.failed_restarts import exit_error
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.harness.crash_images.recovery.progress_signs import Files, Messages, Output, Traffic, Usage
+from telegraft.harness.cluster.process_usage import Usage
+from telegraft.harness.crash_images.recovery.progress_signs import Files, Messages, Output, Traffic
 
 POLL_S = 0.1
 
