@@ -69,7 +69,7 @@ class PacedFaults:
 
         def has_room(plan: FaultPlan) -> bool:
             usual_s = plan.duration_ms / 1000 / (2 if plan.missed_updates else 1)
-            return self._clock.now_s + usual_s <= end_s and not self._has_member_failed
+            return self._clock.now_s + usual_s <= end_s and not self.has_member_failed
 
         for group in sequence.groups(has_room):
             first = group[0]
@@ -81,7 +81,7 @@ class PacedFaults:
                 await self._require_service()
 
     @property
-    def _has_member_failed(self) -> bool:
+    def has_member_failed(self) -> bool:
         """The run then cannot be valid, but its planned faults may still reveal a violation."""
         nodes = self._target.cluster.nodes.values()
         return bool(self._nemesis.problems) or any(node.crashed and not node.may_exit for node in nodes)
@@ -123,9 +123,9 @@ class PacedFaults:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._rest_if_slow)
             limit_s = self._target.patience_s + SLOW_RECOVERY_S
-            await wait_until(lambda: is_serving() or self._has_member_failed, self._target, limit_s)
+            await wait_until(lambda: is_serving() or self.has_member_failed, self._target, limit_s)
             nursery.cancel_scope.cancel()
-        if not is_serving() and not self._has_member_failed:
+        if not is_serving() and not self.has_member_failed:
             await self._nemesis.end_early("a member did not serve again after a fault had healed")
 
     async def _rest_if_slow(self) -> None:
@@ -136,7 +136,7 @@ class PacedFaults:
 
     async def _compare_if_due(self, plan: FaultPlan) -> None:
         is_due = self._families[plan.family].kills and self._clock.now_s - self._compared_s >= COMPARISON_S
-        if not is_due or self._has_member_failed:
+        if not is_due or self.has_member_failed:
             return
         with self._clock.held():
             async with self._nemesis.calls.paused():

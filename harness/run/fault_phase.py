@@ -13,7 +13,7 @@ from telegraft.harness.checks.run_view import EarlyEnd
 from telegraft.harness.cluster.node import CRASH_POLL_S
 from telegraft.harness.faults import outage
 from telegraft.harness.faults.action_schedule import USUAL_STOP_S
-from telegraft.harness.faults.families.action import REPEATED, is_alone
+from telegraft.harness.faults.families.action import AND_AGAIN, REPEATED, is_alone
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from telegraft.harness.faults.repeated_calls import is_repetition
@@ -165,7 +165,7 @@ class FaultPhase:
         self._clients.fault_changed(plan, description, has_started=has_started)
         if plan.kind == REPEATED:
             if has_started and not is_repetition(plan):
-                self._run.progress.note(f"{description}, and then again and again", FAULT_COLOR)
+                self._run.progress.note(description + AND_AGAIN, FAULT_COLOR)
         elif has_started:
             self._run.progress.note(description, FAULT_COLOR)
         else:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.checks.history.lost_writes import likeliest_kill_s
 from telegraft.harness.faults.chain import STEP
-from telegraft.harness.faults.families.action import REPEATED
+from telegraft.harness.faults.families.action import AND_AGAIN, REPEATED
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Params
@@ -55,7 +55,7 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
                     if fault.aim == "anyone" and leader in fault.order and fault.kind != REPEATED:
                         fault = replace(fault, aim="leader" if leader in value["nodes"] else "follower")
                     timeline.faults.append(fault)
-                    timeline.descriptions.append(value["description"])
+                    timeline.descriptions.append(value["description"] + (AND_AGAIN if fault.kind == REPEATED else ""))
                     timeline.spans_s.append([event["time"] / 1e9])
                     open_spans[event["f"], *value["nodes"]] = timeline.spans_s[-1]
                 elif event["f"] == STEP and (chains := [i for i, fault in enumerate(timeline.faults) if fault.chain]):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from telegraft.harness.workloads.recorder import NEMESIS, Value
+from telegraft.harness.workloads.recorder import CLUSTER, NEMESIS, Value
 
 NO_REFUSAL = re.compile(r"timed?[\s_-]?out|deadline|too many requests|\b(?:408|429|504)\b", re.IGNORECASE)
 """A client may give up before the harness does, and our own calls would renew a rate limit."""
@@ -36,6 +36,8 @@ def refusing_members(history: Path, reads: Collection[str]) -> dict[int, Refusal
         for record in map(msgspec.json.decode, lines):
             if record["process"] == NEMESIS:
                 has_fault |= "phase" in record["value"]
+            elif record["process"] == CLUSTER:  # an observation of the leader names a node too
+                continue
             elif record["type"] == "ok":
                 node = record["value"]["node"]
                 updates += record["f"] not in reads

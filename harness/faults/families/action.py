@@ -48,6 +48,9 @@ UNDISTURBED = "undisturbed"
 REPEATED = "repeated"
 """The ``FaultPlan.kind`` of calls that go on until the faults end."""
 
+AND_AGAIN = ", and then again and again"
+"""Follows the description of the first such call."""
+
 AFTER_KILL_S = 5.0
 """How long a call may outlast its member. After a power loss, nothing tells it that its connection is gone."""
 

@@ -292,6 +292,15 @@ async def test_every_action_is_called_once_more_after_the_last_fault(autojump_cl
     assert {call.plan.family for call in faults if call.start_s > kill.end_s} == set(CALLS)
 
 
+async def test_no_call_keeps_a_run_waiting_for_a_member_that_cannot_restart(autojump_clock):
+    world = World()
+    world.target = replace(world.target, call_adapter=lambda *_: trio.Event().wait())
+    world.target.cluster.nodes[2].comes_back = False
+    with trio.fail_after(10):
+        await world.run([plan("compact", REPEATED, index=9, aim="follower", start_ms=2000), paced("kill")])
+    assert world.nemesis.problems == ["node 2 does not come back"]
+
+
 async def test_the_shortest_run_calls_every_action(autojump_clock):
     params = with_calls(duration_s=2, faults=())
     assert {fault.plan.family for fault in await World().run(draw_schedule(params), params)} == set(CALLS)
