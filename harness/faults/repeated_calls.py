@@ -53,7 +53,7 @@ class RepeatedCalls:
         self._pauses = 0
         self._victim: int | None = None
         self._is_ending = False
-        self._owed = {plan.family for plan in plans}  # the pauses are short until these are called
+        self._uncalled = {plan.family for plan in plans}  # the pauses are short while there are any
         self._pause = trio.CancelScope()
 
     async def run(self, reach: Callable[[float], Awaitable[None]]) -> None:
@@ -70,22 +70,22 @@ class RepeatedCalls:
             while self._plans:
                 if not self._pauses:
                     self._begin_round(nursery)
-                if self._is_ending and not self._owed:
+                if self._is_ending and not self._uncalled:
                     return
-                pause_s = self._rng.uniform(*(PAUSES_S[0] if self._owed else self._pause_s))
+                pause_s = self._rng.uniform(*(PAUSES_S[0] if self._uncalled else self._pause_s))
                 with trio.move_on_after(pause_s) as self._pause:
                     await trio.sleep(math.inf)
 
     def end(self) -> None:
         """The last calls meet no fault, and no restart can undo what they do before the run has looked at it."""
         self._is_ending = True
-        self._owed = {plan.family for plan in self._plans}
+        self._uncalled = {plan.family for plan in self._plans}
         self._pause.cancel()
 
     def _begin_round(self, nursery: trio.Nursery) -> None:
         idle = list({plan.family: plan for plan in self._due if plan.family not in self._running}.values())
         self._rng.shuffle(idle)
-        idle = [plan for plan in idle if plan.family in self._owed or not self._is_ending]
+        idle = [plan for plan in idle if plan.family in self._uncalled or not self._is_ending]
         idle.sort(key=lambda plan: self._calls[plan.family])
         if not idle:
             return
@@ -100,7 +100,7 @@ class RepeatedCalls:
         aim = "anyone" if self._victim in order else plan.aim
         self._calls[plan.family] += 1
         self._running.add(plan.family)
-        self._owed.discard(plan.family)
+        self._uncalled.discard(plan.family)
         return replace(plan, index=index, aim=aim, order=tuple(order))
 
     async def _make(self, call: FaultPlan) -> None:
@@ -146,5 +146,5 @@ class RepeatedCalls:
             yield
         finally:
             self._pauses -= 1
-            self._owed = {plan.family for plan in self._plans}
+            self._uncalled = {plan.family for plan in self._plans}
             self._pause.cancel()

@@ -9,8 +9,9 @@ also asked during the workload, until it prints something else.
 A member that may exit, such as one with damaged files, is left out. The command reaches the nodes as ``check`` does.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection, Mapping
 from itertools import cycle
+from typing import Protocol
 
 import trio
 
@@ -45,6 +46,15 @@ CATCH_UP_S = 5.0
 """Members usually agree within this time. If a run is interrupted after a longer difference, that is a doubt."""
 
 
+class Processes(Protocol):
+    def all_pids(self) -> list[int]: ...
+
+
+def _split(comparison: Comparison) -> list[list[int]] | None:
+    """Return the groups of members that agree, if the comparison has ended with a lasting difference."""
+    return sorted(map(sorted, comparison.sample.camps)) if comparison.end is End.DIFFERENT else None
+
+
 class DigestCommand(ServiceCheck):
     def __init__(self, run: SystemView, system: System) -> None:
         super().__init__(run, system)
@@ -60,18 +70,16 @@ class DigestCommand(ServiceCheck):
         self._agreed_ns = 0
         self._differed_ns = 0
         self._latest: dict[int, bytes] = {}  # the hash of each member's last output
-        self._has_stayed_different = False  # in the last comparison, for all of the patience
+        self._lasting_split: list[list[int]] | None = None  # of the last comparison
         self._unfinished_s = 0.0  # the time of a comparison that was interrupted while the members differed
 
-    async def compare(
-        self,
-        members: Collection[int],
-        *,
-        quiet_s: float,
-        patience_s: float,
-        is_any_busy: Callable[[], bool] = lambda: True,
-    ) -> Comparison:
+    async def compare(self, members: Mapping[int, Processes], *, quiet_s: float, patience_s: float) -> Comparison:
         """Both times are longer on a busy machine."""
+        usages = {node: Usage() for node in members}
+
+        def is_any_busy() -> bool:
+            readings = [usage.is_busy(members[node].all_pids()) for node, usage in usages.items()]
+            return any(readings)  # each reading begins the next span, so none may be left out
 
         async def ask(call: DigestCall, node: int) -> None:
             await self._ask(call, node, patience_s)
@@ -90,25 +98,25 @@ class DigestCommand(ServiceCheck):
             self._latest[node] = call.stdout.hash.digest()
 
     async def _compare_at_rest(self, members: Collection[int]) -> Comparison:
-        """A difference that has outlasted the patience once only needs to be confirmed."""
+        """If the same members have differed for all of the patience before, that only needs to be confirmed."""
         patience_s = self.system.patience_s
-        quiet_s = min(CATCH_UP_S, patience_s) if self._has_stayed_different else patience_s
+        nodes = self._nodes(members)
         began_s = trio.current_time()
         self._latest.clear()
-        usages = {node: Usage() for node in members}
-
-        def is_any_busy() -> bool:
-            readings = [usage.is_busy(self.cluster.nodes[node].all_pids()) for node, usage in usages.items()]
-            return any(readings)  # each reading begins the next span, so none may be left out
-
         try:
-            comparison = await self.compare(members, quiet_s=quiet_s, patience_s=patience_s, is_any_busy=is_any_busy)
+            quiet_s = min(CATCH_UP_S, patience_s) if self._lasting_split else patience_s
+            comparison = await self.compare(nodes, quiet_s=quiet_s, patience_s=patience_s)
+            if quiet_s < patience_s and _split(comparison) not in (None, self._lasting_split):
+                comparison = await self.compare(nodes, quiet_s=patience_s, patience_s=patience_s)
         except trio.Cancelled:
             if self.run.is_interrupted and len(set(self._latest.values())) > 1:
                 self._unfinished_s = trio.current_time() - began_s
             raise
-        self._has_stayed_different = comparison.end is End.DIFFERENT
+        self._lasting_split = _split(comparison)
         return comparison
+
+    def _nodes(self, members: Collection[int]) -> dict[int, Processes]:
+        return {number: self.cluster.nodes[number] for number in members}
 
     def _is_new(self, call: DigestCall) -> bool:
         """Return whether it has given another digest than that before the workload."""
@@ -128,7 +136,7 @@ class DigestCommand(ServiceCheck):
 
         self.run.progress.enter("running `digest` before the workload")
         limit_s = min(SET_UP_S, self.system.patience_s)
-        comparison = await self.compare(self.cluster.sites, quiet_s=limit_s, patience_s=limit_s)
+        comparison = await self.compare(self._nodes(self.cluster.sites), quiet_s=limit_s, patience_s=limit_s)
         sample = comparison.sample
         if comparison.end is End.FAILING:
             self._reason = f"{RULE}, but {sample.failure}"

@@ -203,6 +203,14 @@ async def test_a_difference_that_has_outlasted_the_patience_is_only_confirmed(
     assert (check.verdict, trio.current_time() - began_s < PATIENCE_S / 2) == (expected, True)
 
 
+async def test_another_member_that_lags_afterwards_gets_all_of_the_patience(prepared, autojump_clock):
+    check = await prepared()
+    answering(check, third("99"))
+    assert await check.wait_until_equal() is None
+    await compared(check, lambda at_s, node: "99" if node == 1 and at_s < PATIENCE_S - 2 else "100")
+    assert check.verdict == "valid"
+
+
 async def test_members_that_agree_are_asked_once(prepared, autojump_clock):
     check = await prepared()
     await compared(check, "100")
